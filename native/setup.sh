@@ -6,9 +6,10 @@
 # Usage: setup.sh [GROUP..]
 # Each group adds the programs for one purpose:
 #   test      "npm test"
-#   long      all long tests; single ones need service, container, backup, clients, servers, shells, postgres, samba, nfs, rotating
-#             or programs
-#   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's demo
+#   long      all long tests; single ones need service, container, backup, clients, servers, shells, postgres, samba,
+#             nfs, rotating or programs
+#   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's
+#             demo
 #   package   "npm run package"
 set -eu
 cd "$(dirname "$0")/.."

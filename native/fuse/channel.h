@@ -2,12 +2,18 @@
 // libuv but not Node.
 //
 //   idle    -- readable -->                             serve: read a batch, deliver it, write its replies; repeat
-//   until none waits serve   -- none waits, requests follow closely, no other work needs the core -->  spin until one
-//   comes or time is up serve   -- the time slice ends -->                  hot: the loop runs timers and other I/O
-//   once without sleeping, then serves again idle    -- the loop is about to sleep while brief requests wait for a disk
-//   -->  linger until the loop has work or time is up any     -- a reply is written outside `serve` -->   hot, because
-//   the caller will probably send its next request at once any     -- pause() --> paused (no polling) -- resume() -->
-//   idle any     -- unmounted or aborted --> gone any     -- close() --> closed, then deleted
+//                                                       until none waits
+//   serve   -- none waits, requests follow closely, no other work needs the core -->  spin until one comes or time is
+//                                                                                     up
+//   serve   -- the time slice ends -->                  hot: the loop runs timers and other I/O once without sleeping,
+//                                                       then serves again
+//   idle    -- the loop is about to sleep while brief requests wait for a disk -->  linger until the loop has work or
+//                                                                                   time is up
+//   any     -- a reply is written outside `serve` -->   hot, because the caller will probably send its next request at
+//                                                       once
+//   any     -- pause() --> paused (no polling) -- resume() --> idle
+//   any     -- unmounted or aborted --> gone
+//   any     -- close() --> closed, then deleted
 //
 // The next caller may have been woken on our own CPU, where it cannot run until we sleep, and disks may be slow.
 // Spinning and lingering therefore each back off when they fail.

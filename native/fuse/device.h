@@ -68,8 +68,7 @@ enum class BatchEnd {
 //               of request i
 //   page 1 …    outbox: consecutive replies, each padded to 8 bytes and with its length in its own header
 //   the rest    requests. Each starts 80 bytes before a page boundary, so that the data of a WRITE is page-aligned and
-//   the kernel
-//               copies whole pages.
+//               the kernel copies whole pages.
 class Device {
  public:
   static constexpr uint32_t kPage = 4096;

@@ -5,8 +5,9 @@
 //   ostraka-waiter statfs PATH        calls statfs(2)
 //   ostraka-waiter umount PATH FLAGS  calls umount2(2)
 //   ostraka-waiter cut PATH           aborts the mount's connection and leaves the mount in place; EBUSY if a process
-//   may still serve it ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread,
-//   until the daemon has ended
+//                                     may still serve it
+//   ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread, until the daemon has
+//                                     ended
 //
 // The first three exit with 0 or an errno. For `notify`, MOUNT is the minor number of the mount's device (0 if
 // unknown), descriptor 0 is a socket to the daemon, and descriptor 3 is the connection to the kernel.

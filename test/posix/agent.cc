@@ -5,9 +5,11 @@
 //
 //   call NAME ARGUMENT...     =RESULT [HEX...] | !ERRNO       HEX: what came back in o, r, m and V arguments
 //   tree PATH                 =LINES HEX                     one line for each file below, sorted, with all that stat
-//   tells but atime and device peek ADDRESS BYTES        =0 HEX | !SIGBUS               memory, for mappings poke
-//   ADDRESS HEX          =0 | !SIGBUS spawn sPATH sARGUMENT...  =PID | !ERRNO                  fork and execve; ends
-//   with wait4 as any child write FD BYTES SEED       =BYTES | !ERRNO                a large write of a pattern
+//                                                            tells but atime and device
+//   peek ADDRESS BYTES        =0 HEX | !SIGBUS               memory, for mappings
+//   poke ADDRESS HEX          =0 | !SIGBUS
+//   spawn sPATH sARGUMENT...  =PID | !ERRNO                  fork and execve; ends with wait4 as any child
+//   write FD BYTES SEED       =BYTES | !ERRNO                a large write of a pattern
 //
 // Arguments: iN number · sTEXT string (%XX escapes) · hHEX bytes · mHEX bytes that come back · oN room for N bytes that
 // come back · rN the same, of which as many come back as the result says · fN zeros · vHEX,HEX iovec · VN,N iovec of
