@@ -26,6 +26,22 @@ export function replacing<T extends object, K extends keyof T>(
   };
 }
 
+/** A permanent removal judges the lock by a wrong time. It does that before its first await. */
+function removingWithClockError(errorMs: number): Mutation {
+  return replacing(
+    History.prototype,
+    'destroy',
+    (destroy) =>
+      function (this: History, at, row, bypass) {
+        const { clockWatch } = at.change;
+        Object.defineProperty(clockWatch, 'trustedMs', { value: clockWatch.trustedMs + errorMs, configurable: true });
+        const removal = destroy.call(this, at, row, bypass);
+        Reflect.deleteProperty(clockWatch, 'trustedMs');
+        return removal;
+      },
+  );
+}
+
 /** Keeps no versions for the transactions of the mount that match. */
 function unversioned(matches: (change: MetadataTransaction) => boolean): Mutation {
   return replacing(
@@ -78,14 +94,7 @@ export const versionMutations = {
     },
   },
   // The guard would stop the removal too, except under a default retention of the mount.
-  'check the lock before a permanent removal': replacing(
-    History.prototype,
-    'destroy',
-    (destroy) =>
-      function (this: History, at, row, bypass) {
-        return destroy.call(this, { ...at, now: { seconds: 2 ** 32, nanoseconds: 0 } }, row, bypass);
-      },
-  ),
+  'check the lock before a permanent removal': removingWithClockError(Infinity),
   'require the bypass for governance mode': replacing(
     History.prototype,
     'destroy',
@@ -94,13 +103,6 @@ export const versionMutations = {
         return destroy.call(this, at, row, true);
       },
   ),
-  'end a retention on time': replacing(
-    History.prototype,
-    'destroy',
-    (destroy) =>
-      function (this: History, at, row, bypass) {
-        return destroy.call(this, { ...at, now: { ...at.now, seconds: at.now.seconds - 1 } }, row, bypass);
-      },
-  ),
+  'end a retention on time': removingWithClockError(-1000),
   'commit a write before its file is locked': replacing(LockedFiles.prototype, 'needsFlush', () => () => false),
 } satisfies Readonly<Record<string, Mutation>>;
