@@ -24,5 +24,6 @@ sh native/build.sh
 # Development checks the types. Their declarations are not installed here.
 node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null
 sh src/web/build.sh
+sh native/released-paths.sh
 chmod +x dist/src/cli/main.js
 sh native/commit.sh >dist/commit

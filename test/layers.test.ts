@@ -22,7 +22,7 @@ interface Structure {
 }
 
 function parseStructure(page: string): Structure {
-  const rows = [...page.matchAll(/^\|\s*(\d+)\s*\|\s*`([\w-]+)\/`/gm)];
+  const rows = [...page.matchAll(/^\|\s*(\d+)\s*\|\s*\[?`([\w-]+)\/`/gm)];
   const items = [...page.matchAll(/^- `([\w/-]+)\/`: (.*(?:\n {2}.*)*)/gm)];
   return {
     layers: new Map(rows.map(([, layer, folder = '']) => [folder, Number(layer)])),
@@ -57,42 +57,28 @@ async function readImports(folder: string): Promise<Map<string, string[]>> {
   return imports;
 }
 
-const LOCAL = [
-  'config',
-  'process',
-  'pool',
-  'backup',
-  'migration',
-  'targets',
-  'monitoring',
-  'admin',
-  'node',
-  'daemon',
-  'hosts',
-  'cli',
-  'packaging',
-];
+const LOCAL = ['pool', 'copies', 'admin', 'cluster/node', 'cluster/hosts', 'daemon', 'cli', 'packaging'];
 
 /** Packages and Node modules that only some services may use. */
 const owners: Readonly<Record<string, readonly string[]>> = {
-  'better-sqlite3': ['index'],
-  'better-sqlite3-multiple-ciphers': ['index'],
+  'better-sqlite3': ['metadata/index'],
+  'better-sqlite3-multiple-ciphers': ['metadata/index'],
   // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds
   // the package, index/ keeps the working replica, frontend/ reads the mount table, and the layers from config/ up keep
   // this machine's files. packaging/ runs only at build time.
-  'node:fs': ['base', 'index', ...LOCAL],
-  'node:fs/promises': ['base', 'index', 'frontend', 'cluster', ...LOCAL],
-  'node:child_process': ['process', 'backup', 'node', 'hosts', 'cli', 'packaging'],
+  'node:fs': ['base', 'metadata/index', ...LOCAL],
+  'node:fs/promises': ['base', 'metadata/index', 'frontend', 'cluster', ...LOCAL],
+  'node:child_process': ['pool/process', 'copies/backup', 'cluster/node', 'cluster/hosts', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs
   // invitations.
-  'node:crypto': ['base', 'frontend', 'hosts'],
+  'node:crypto': ['base', 'frontend', 'cluster/hosts'],
   '@grpc/grpc-js': ['cluster'],
   protobufjs: ['cluster'],
   commander: ['cli', 'packaging'],
   'cli-progress': ['cli'],
   'string-width': ['cli'],
-  pino: ['process'],
-  'prom-client': ['monitoring'],
+  pino: ['pool/process'],
+  'prom-client': ['admin/monitoring'],
   preact: ['web'],
   uplot: ['web'],
 };
@@ -104,17 +90,16 @@ function objection(from: string, imported: string, { layers, orders }: Structure
   if (layer === undefined) return `${from} is in no layer`;
   if (!imported.startsWith('./')) {
     const allowed = owners[imported];
-    return allowed === undefined || allowed.includes(service)
-      ? undefined
-      : `${from} imports ${imported}, which it may not use`;
+    const isAllowed = allowed?.some((folder) => from.startsWith(`${folder}/`)) ?? true;
+    return isAllowed ? undefined : `${from} imports ${imported}, which it may not use`;
   }
   const to = imported.slice(2);
   const [other = ''] = to.split('/');
   if (other !== service) {
     return (layers.get(other) ?? Infinity) < layer ? undefined : `${from} imports ${to}, which is in no lower layer`;
   }
-  // Every part of a service may use the service's limits.
-  if (to === `${service}/limits.ts`) return undefined;
+  // All files below a folder may use its limits.
+  if (basename(to) === 'limits.ts' && from.startsWith(`${dirname(to)}/`)) return undefined;
   const here = dirname(from).split('/');
   const there = dirname(to).split('/');
   let shared = 0;
@@ -155,10 +140,26 @@ t.test('imports point down the layers and sub-folders', async (t) => {
   t.same(circles(await readImports('test')), [], 'test/ has no circle');
 });
 
+t.test('the daemon of a single machine loads no code of the cluster', async (t) => {
+  const loaded = new Set(['daemon/main.js', 'daemon/s3-worker-main.js']);
+  for (const file of loaded) {
+    const code = await readFile(join(packageRoot, 'dist/src', file), 'utf8');
+    for (const [, imported = ''] of code.matchAll(/^(?:import|export) .*['"](\.[^'"]+\.js)['"];$/gm)) {
+      loaded.add(join(dirname(file), imported));
+    }
+  }
+  t.ok(loaded.has('pool/open-pool.js'));
+  const ofCluster = [...loaded].filter((file) => file.startsWith('cluster/'));
+  t.same(ofCluster, []);
+});
+
 t.test('src/README.md lists exactly the folders that exist', async (t) => {
   const folders = new Set((await filesIn('src', /(?<!\/limits)\.tsx?$/)).map(dirname));
   const listed = [...structure.orders].flatMap(([folder, order]) => order.map((name) => join(folder, name)));
-  t.same([...folders].sort(), [...new Set(listed)].sort());
+  const parts = [...structure.layers.keys()];
+  const hasOwnFiles = (folder: string): boolean => structure.orders.get(folder)?.includes('.') ?? true;
+  const expected = new Set([...parts, ...listed].filter(hasOwnFiles));
+  t.same([...folders].sort(), [...expected].sort());
 });
 
 t.test('the test folders of a service mirror its source folders', async (t) => {
@@ -178,7 +179,7 @@ t.test('the test folders of a service mirror its source folders', async (t) => {
 t.test('the checks find what they are for', async (t) => {
   const sample = parseStructure(
     [
-      ...['7 | `cli/`', '5 | `frontend/`', '5 | `durability/`', '3 | `index/`', '3 | `storage/`', '0 | `base/`'].map(
+      ...['7 | `cli/`', '5 | `frontend/`', '5 | `durability/`', '3 | `metadata/`', '3 | `storage/`', '0 | `base/`'].map(
         (row) => `| ${row} |`,
       ),
       '- `frontend/`: fuse, `.`',
@@ -192,13 +193,13 @@ t.test('the checks find what they are for', async (t) => {
   t.ok(allows('frontend/a.ts', './frontend/fuse/session/b.ts'));
   t.ok(allows('frontend/fuse/wire/a.ts', './frontend/limits.ts'));
   t.notOk(allows('base/errors.ts', './cli/main.ts'), 'a higher layer');
-  t.notOk(allows('index/a.ts', './storage/b.ts'), 'the same layer');
+  t.notOk(allows('metadata/index/a.ts', './storage/b.ts'), 'the same layer');
   t.notOk(allows('cli/main.ts', './../test/a.ts'), 'outside src/');
   t.notOk(allows('attic/a.ts', './base/errors.ts'), 'a folder without a layer');
   t.notOk(allows('frontend/fuse/wire/a.ts', './frontend/fuse/session/b.ts'), 'a later sub-folder');
   t.notOk(allows('frontend/fuse/wire/a.ts', './frontend/fuse/b.ts'), 'the folder itself, which is listed last');
   t.notOk(allows('frontend/a.ts', './frontend/attic/b.ts'), 'a sub-folder that is not listed');
-  t.ok(allows('index/a.ts', 'better-sqlite3'));
+  t.ok(allows('metadata/index/a.ts', 'better-sqlite3'));
   t.notOk(allows('storage/a.ts', 'better-sqlite3'), "another service's package");
   t.notOk(allows('storage/a.ts', 'node:fs'), 'file I/O outside disk/');
   const graph = (last: string): Map<string, string[]> =>

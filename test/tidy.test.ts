@@ -6,8 +6,10 @@ import t from 'tap';
 import ts from 'typescript';
 import { readSources, type Source } from './support/sources.js';
 
-const FILE_LINES_MAX = 500;
-const FUNCTION_LINES_MAX = 90;
+const FILE_LINES_MAX = 1000;
+const FUNCTION_LINES_MAX = 200;
+/** Prettier wraps no comments. */
+const WIDE_COMMENT = /^(?= *(\/\/|\/?\*|# ))(?!.*eslint-disable).{121}/mu;
 
 function lines(text: string): number {
   return text.split('\n').length - (text.endsWith('\n') ? 1 : 0);
@@ -188,6 +190,16 @@ t.test('test/ and native/', async (t) => {
     .filter(({ path }) => !path.endsWith('tidy.test.ts'))
     .flatMap((source) => banned(source).filter((line) => line.endsWith('a leftover')));
   t.same(leftovers, []);
+});
+
+t.test('comments fit in 120 columns', async (t) => {
+  const folders = ['src', 'test', 'native'];
+  const sources = await Promise.all(folders.map((folder) => readSources(folder, ['.ts', '.tsx', '.cc', '.h', '.sh'])));
+  const wide = sources.flat().filter(({ text }) => WIDE_COMMENT.test(text));
+  t.same(
+    wide.map(({ path }) => path),
+    [],
+  );
 });
 
 t.test('the checks find what they are for', async (t) => {

@@ -17,7 +17,13 @@ function paragraphs(text: string): Map<string, string> {
   for (const paragraph of text.split('\n\n')) {
     const [first = '', ...lines] = paragraph.split('\n');
     if (first.startsWith('# file: ')) {
-      found.set(plainName(first.slice('# file: '.length)), lines.filter((line) => line !== '').sort().join(' ')); // prettier-ignore
+      found.set(
+        plainName(first.slice('# file: '.length)),
+        lines
+          .filter((line) => line !== '')
+          .sort()
+          .join(' '),
+      );
     }
   }
   return found;

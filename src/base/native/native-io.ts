@@ -24,7 +24,6 @@ export const RECORD_COLUMNS = 5;
 
 export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, NativeWorkers {
   // ── Erasure code and checksums: synchronous, pure
-  // ──────────────────────────────────────────────────────────────────────────────
 
   /**
    * Computes shards of a k+m code. Both arrays have k+m elements, and all given shards have the same length. Every
@@ -61,7 +60,6 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   ): number;
 
   // ── Disks: each has a queue and a thread for fetches, one for syncs, and one for all else
-  // ──────────────────────────────────────────
 
   createDisk(): DiskHandle;
   /**
@@ -114,7 +112,6 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   hangFetchesForTest(disk: DiskHandle, path: string): Promise<Status>;
 
   // ── Files
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   openFile(disk: DiskHandle, path: string, create: boolean, write: boolean): Promise<FileHandle | Status>;
   /** The buffers must not change until the call resolves. It takes at most 512 buffers and 64 MiB. */
@@ -243,7 +240,6 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   readonly busyWord: Int32Array;
 
   // ── Shared memory and the process
-  // ─────────────────────────────────────────────────────────────────────────────────────────────────
 
   /**
    * Maps a file as shared memory, so that the next process sees every store. A missing file is created with mode 0600

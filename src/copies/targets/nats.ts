@@ -93,8 +93,11 @@ export class NatsSender implements Sender {
       noAsyncTraces: true,
     };
     const options = { servers: url.host, ...fixed, ...loginOf(access, url) };
-    const secure = () =>
-      connect({ ...options, tls: { ca, ...identityOf(url.hostname), secureContext: trustOf({ ca }) } });
+    const secure = () => {
+      // The library passes `secureContext` on to Node, although its types lack the option.
+      const tls = { ca, ...identityOf(url.hostname), secureContext: trustOf({ ca }) };
+      return connect({ ...options, tls });
+    };
     // The library also begins TLS if the server offers it, but then takes no options.
     const ifDistrusted = (thrown: unknown) => (String(thrown).includes('certificate') ? secure() : natsFailure(thrown));
     const link: Link = {

@@ -16,7 +16,10 @@ t.test('a pool of stores keeps its data without one of them, and says what its i
   await pool.mount();
   await rig.write('file', 1_000_000);
   const { disks, messages, index } = await rig.status();
-  t.match(disks, [0, 1, 2].map((each) => ({ path: rig.address(each), voter: false, state: /online|suspect/ }))); // prettier-ignore
+  t.match(
+    disks,
+    [0, 1, 2].map((each) => ({ path: rig.address(each), voter: false, state: /online|suspect/ })),
+  );
   t.match([messages.join(), index], [/only 1 copy/, { survives: 0 }]);
   t.match(
     (await inspectDisk(disks[3]?.path ?? '')).superblock.features?.join(),

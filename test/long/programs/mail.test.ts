@@ -49,7 +49,12 @@ function begin(t: Test, directory: string, count: number): { deliveries: Started
 
 async function found(directory: string): Promise<Map<string, number>> {
   const { stdout } = await run('python3', ['-I', program, directory, 'verify']);
-  return new Map(stdout.trim().split('\n').map((line) => [line.split(' ')[0] ?? '', Number(line.split(' ')[1])])); // prettier-ignore
+  return new Map(
+    stdout
+      .trim()
+      .split('\n')
+      .map((line) => [line.split(' ')[0] ?? '', Number(line.split(' ')[1])]),
+  );
 }
 
 const skip = await lacking('python3');
@@ -95,7 +100,11 @@ t.test('a Maildir in use', { skip }, async (t) => {
       const durable = (await Promise.all(deliveries.map(async ({ ended }) => (await ended).lines))).flat();
       const there = await found(directory);
       t.ok(durable.length > 10, `${durable.length} messages`);
-      t.same(durable.filter((message) => there.get(message) !== 1), [], 'each is there once'); // prettier-ignore
+      t.same(
+        durable.filter((message) => there.get(message) !== 1),
+        [],
+        'each is there once',
+      );
       t.ok(there.size <= durable.length + HOW.length, 'and of others only what was under way');
     }
   });

@@ -137,7 +137,10 @@ await t.test('slow uploads take no store offline, and status reports a bucket th
   }
   await rig.write('file', 8_000_000);
   t.equal(uploads, 3, 'no upload was repeated');
-  t.match((await rig.status()).disks, [0, 1, 2].map(() => ({ state: /online|suspect/ }))); // prettier-ignore
+  t.match(
+    (await rig.status()).disks,
+    [0, 1, 2].map(() => ({ state: /online|suspect/ })),
+  );
   await rig.pool.unmount();
   const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
   (rig.proxies[0] as FaultyProxy).always = ({ url, forward }) =>

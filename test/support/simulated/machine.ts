@@ -5,9 +5,11 @@
  * Code that uses disks must survive these faults:
  *   power cut          unsynced writes are lost, kept, or torn at sector boundaries; names and contents independently
  *   daemon crash       each call in flight may or may not take effect; everything else stays
- *   vanished disk      calls fail with ENODEV and unsynced writes are lost; the disk may return, but old handles stay dead
+ *   vanished disk      calls fail with ENODEV and unsynced writes are lost; the disk may return, but old handles stay
+ *                      dead
  *   moved directory    it is moved or mounted over; open handles still work, and `probe` and `open` detect it
- *   errors             any call can fail with EIO, EROFS, ENOSPC and so on; after a failed sync the pages count as clean
+ *   errors             any call can fail with EIO, EROFS, ENOSPC and so on; after a failed sync the pages count as
+ *                      clean
  *   read-only remount  changes fail with EROFS and reads continue, until the file system is writable again
  *   silent damage      flipped bits, lost writes and misdirected writes
  *   bad sectors        reads of a range of a file fail permanently with EIO

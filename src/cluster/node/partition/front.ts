@@ -165,7 +165,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   /** Returns the store that requests must use, which has all keys of split buckets. It precedes `attach`. */
   wholeStore(options: Pick<RangeServiceOptions, 'dependencies' | 'checkpoint' | 'stepFiles'>): ObjectStore {
-    const backups: RangeServiceOptions['backups'] = () => backupScopes(options.parts.metadataStore.index);
+    const backups: RangeServiceOptions['backups'] = () => backupScopes(options.dependencies.metadataStore.index);
     this.#ranges = new RangeService({ ...this.#options, ...options, backups, map: this.#map, clock: systemClock });
     return this.ranges.store;
   }

@@ -74,7 +74,7 @@ export class BucketMatcher {
    */
   async *#overlapping(): AsyncGenerator<Versioned & { readonly prefix: string }, void> {
     const { run, top } = this;
-    const { buckets, metadataStore, clock } = run.parts;
+    const { buckets, metadataStore, clock } = run.dependencies;
     const paths = new StatePaths(run.live, clock);
     for (const live of buckets.all()) {
       await run.pause();
@@ -98,10 +98,10 @@ export class BucketMatcher {
   /** Deletes newer versions, and the newer buckets that need no change of the tree for that. */
   async prepare(): Promise<void> {
     const { run } = this;
-    for await (const bucket of tableRows(run.state, 'bucket', run.parts.clock)) {
+    for await (const bucket of tableRows(run.state, 'bucket', run.dependencies.clock)) {
       this.#saved.set(bucket.directory, bucket);
       this.#savedByName.set(bucket.name, bucket);
-      if (run.parts.buckets.get(bucket.name) === undefined && (await run.options.moved?.find(bucket.name))) {
+      if (run.dependencies.buckets.get(bucket.name) === undefined && (await run.options.moved?.find(bucket.name))) {
         this.away.add(bucket.directory);
       }
     }
@@ -115,7 +115,7 @@ export class BucketMatcher {
 
   async #delete(bucket: Bucket, path: Path): Promise<void> {
     this.run.checkLive();
-    await this.run.parts.buckets.delete(bucket, true).catch(forPath);
+    await this.run.dependencies.buckets.delete(bucket, true).catch(forPath);
     this.run.counts.removed++;
     const lost = 'loses its rules for notifications and replication, so its targets miss the changes of the rollback';
     if (hasRules(bucket)) this.run.omit(path, 'bucket-setting', `the bucket "${bucket.name}" ${lost}`);
@@ -123,14 +123,14 @@ export class BucketMatcher {
 
   /** Removes the bucket of a directory, if it is one. */
   async remove(directory: Ino, path: Path): Promise<void> {
-    const live = this.run.parts.metadataStore.buckets.get(directory);
+    const live = this.run.dependencies.metadataStore.buckets.get(directory);
     if (live?.versioning !== undefined) await this.histories.unwind({ live, saved: undefined, path }, '');
     if (live !== undefined) await this.#delete(live, path);
   }
 
   /** Returns the directories of the snapshot whose buckets may differ from the live ones. */
   *differing(): Generator<Ino, void> {
-    const { buckets } = this.run.parts.metadataStore;
+    const { buckets } = this.run.dependencies.metadataStore;
     for (const [directory, saved] of this.#saved) {
       if (!isDeepStrictEqual(saved, buckets.get(directory))) yield directory;
     }
@@ -143,7 +143,7 @@ export class BucketMatcher {
   async match(source: InodeRow, directory: Ino, path: Path): Promise<void> {
     const { run } = this;
     const saved = this.#saved.get(source.ino);
-    let live = run.parts.metadataStore.buckets.get(directory);
+    let live = run.dependencies.metadataStore.buckets.get(directory);
     if (live !== undefined && !canBecome(live, saved)) {
       // A bucket with Object Lock can only be deleted when it is empty.
       const reason = await run.attempt(() =>
@@ -169,14 +169,15 @@ export class BucketMatcher {
   }
 
   async #configure(saved: Bucket, found: Bucket | undefined, creator: InodeRow, directory: Ino): Promise<void> {
-    const { parts, snapshot } = this.run;
-    const { buckets } = parts;
+    const { dependencies, snapshot } = this.run;
+    const { buckets } = dependencies;
     const { name, files, madeDirectory, versioning: state, objectLock, defaultRetention } = saved;
     const settings = withRulesOf(found, withAclId(saved).settings);
     if (found?.settings.get(PRIVATE_FILES_SETTING) === 'refuse') settings.set(PRIVATE_FILES_SETTING, 'refuse');
     // The name of a deleted user may belong to a new one by now.
     const wasDeleted =
-      (await parts.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length > 0;
+      (await dependencies.metadataStore.index.scan(savedRowRange(deletedUserKey(saved.owner), snapshot.id, 1))).length >
+      0;
     const owner = wasDeleted ? (found?.owner ?? '') : saved.owner;
     this.run.checkLive();
     if (found === undefined) {

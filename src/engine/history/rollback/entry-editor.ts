@@ -77,7 +77,7 @@ export class EntryEditor {
       const key = keyOf(place, row);
       if (key !== undefined && isDirectory(row.mode) && row.etag !== '') await this.histories.openKey(change, key);
       if (isDirectory(row.mode)) {
-        await run.parts.directories.rmdirIn(change, await directory(change, place.parent), place.name, now);
+        await run.dependencies.directories.rmdirIn(change, await directory(change, place.parent), place.name, now);
       } else {
         await this.#unlink(change, place, row, now);
       }
@@ -99,7 +99,7 @@ export class EntryEditor {
     if (key !== undefined && (await this.histories.keep(change, key, row, now))) return;
     // The file is a version, so a bucket's default retention protects it.
     checkRemovable(withBindingRetention(row), change.clockWatch.trustedMs);
-    await this.run.parts.directories.dropLink(change, row, now);
+    await this.run.dependencies.directories.dropLink(change, row, now);
   }
 
   /** Frees a name for `source`, in the transaction that fills it again. */
@@ -126,7 +126,7 @@ export class EntryEditor {
 
   /** Returns true if a mirror or a bucket with versioning holds the directory, or is the directory. */
   #isEnclosed(above: readonly Ino[]): boolean {
-    const { metadataStore } = this.run.parts;
+    const { metadataStore } = this.run.dependencies;
     return above.some(
       (ino) =>
         metadataStore.isSparedByRollback(ino, this.run.snapshot.id) ||
@@ -140,7 +140,7 @@ export class EntryEditor {
    */
   async moveBack(source: InodeRow, place: Place): Promise<boolean> {
     const { run } = this;
-    const { buckets, mirrors } = run.parts.metadataStore;
+    const { buckets, mirrors } = run.dependencies.metadataStore;
     const moving = run.step(async (change, now) => {
       const row = await change.inode(source.ino);
       const name = row && hasName(row) ? await nameOf(change, row) : undefined;

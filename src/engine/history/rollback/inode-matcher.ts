@@ -63,11 +63,11 @@ export class InodeMatcher {
    * It may return false for a file with equal bytes in other blobs, which then is replaced. Only a locked file is read.
    */
   async hasContent(source: InodeRow, row: InodeRow): Promise<boolean> {
-    const { state, live, parts, snapshot } = this.run;
+    const { state, live, dependencies, snapshot } = this.run;
     if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || source.rdev !== row.rdev) {
       return false;
     }
-    if (parts.activeInodes.get(row.ino)?.top !== undefined) return false;
+    if (dependencies.activeInodes.get(row.ino)?.top !== undefined) return false;
     if (
       row.ino === source.ino &&
       row.generation === source.generation &&
@@ -78,17 +78,19 @@ export class InodeMatcher {
     if (fileType(row.mode) === S_IFLNK) {
       return isDeepStrictEqual(await state.get(symlinkKey(source.ino)), await live.get(symlinkKey(row.ino)));
     }
-    if (row.lockedUntilMs !== 0 || hasLock(row)) return isCopyOf(parts, snapshot, source, row).catch(orElse(false));
+    if (row.lockedUntilMs !== 0 || hasLock(row)) {
+      return isCopyOf(dependencies, snapshot, source, row).catch(orElse(false));
+    }
     return row.ino !== source.ino && row.allocatedBytes === source.allocatedBytes && this.#hasExtents(source, row);
   }
 
   /** Recognises the copy that an earlier rollback or restore has made. */
   async #hasExtents(source: InodeRow, row: InodeRow): Promise<boolean> {
-    const { state, live, parts } = this.run;
+    const { state, live, dependencies } = this.run;
     for (let next: number | undefined = 0; next !== source.size; await this.run.pause()) {
       if (next === undefined) return false;
       const start: number = next;
-      next = await parts.metadataStore.exclusively(async () => {
+      next = await dependencies.metadataStore.exclusively(async () => {
         const { end } = await state.extents(source, { start, end: source.size });
         const present = await live.extents(row, { start, end });
         return isDeepStrictEqual(await state.extents(source, { start, end: present.end }), present)
@@ -113,7 +115,7 @@ export class InodeMatcher {
   ): Promise<boolean> {
     const { run } = this;
     const row =
-      (await run.parts.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the rollback');
+      (await run.dependencies.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the rollback');
     const hasXattrs = !(await haveOtherXattrs({ state: run.state, row: source }, { state: run.live, row }));
     const hasAccess = row.mode === source.mode && row.uid === source.uid && row.gid === source.gid;
     const hasObjectRows = source.etag === '' || (await this.#hasObjectRows(source, ino));
@@ -131,7 +133,9 @@ export class InodeMatcher {
         const { size, mtime } = (await change.inode(ino)) ?? row;
         if (
           !isDirectory(row.mode) &&
-          (size !== row.size || !sameTime(mtime, row.mtime) || run.parts.activeInodes.get(ino)?.top !== undefined)
+          (size !== row.size ||
+            !sameTime(mtime, row.mtime) ||
+            run.dependencies.activeInodes.get(ino)?.top !== undefined)
         ) {
           refuse('EPERM', 'the file was written during the rollback');
         }
@@ -166,7 +170,7 @@ export class InodeMatcher {
 
   async setTimes(source: InodeRow, ino: Ino): Promise<void> {
     const { run } = this;
-    const row = await run.parts.metadataStore.inode(ino);
+    const row = await run.dependencies.metadataStore.inode(ino);
     if (row !== undefined && sameTime(row.atime, source.atime) && sameTime(row.mtime, source.mtime)) return;
     await run.step((change, now) => run.copier.copyTimes(change, source, ino, now));
   }
@@ -175,7 +179,7 @@ export class InodeMatcher {
   async setLock(source: InodeRow, ino: Ino, path: Path, obstacle?: string): Promise<void> {
     const { run } = this;
     await run.settings.lock(source, ino, path, obstacle);
-    const row = await run.parts.metadataStore.inode(ino);
+    const row = await run.dependencies.metadataStore.inode(ino);
     if (row !== undefined && hasLock(row) && !isDeepStrictEqual(lockOf(row), lockOf(source))) {
       run.omit(path, 'lock', 'its present lock stays, because a rollback never weakens a lock');
     }

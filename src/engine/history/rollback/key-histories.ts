@@ -90,7 +90,7 @@ export class KeyHistories {
   }
 
   async *#rows(source: Source, range: Range): AsyncGenerator<VersionRow, void> {
-    for await (const rows of pages(source, range, this.run.parts.clock)) yield* rows.map(decodeVersion);
+    for await (const rows of pages(source, range, this.run.dependencies.clock)) yield* rows.map(decodeVersion);
   }
 
   async #savedRow({ saved, key }: Key, version: number): Promise<VersionRow | undefined> {
@@ -123,7 +123,7 @@ export class KeyHistories {
   async #unwind(at: Key): Promise<void> {
     const { run } = this;
     const { live, key } = at;
-    const { metadataStore, keyTree, changes } = run.parts;
+    const { metadataStore, keyTree, changes } = run.dependencies;
     const old = await run.savedObject(at.saved, key);
     const isWanted = async (row: VersionRow): Promise<boolean> =>
       (row.version === old?.version && row.ino !== 0 && (row.version !== 0 || row.order > run.snapshot.id)) ||
@@ -138,7 +138,9 @@ export class KeyHistories {
     };
     const check = async (row: InodeRow | undefined, order: number): Promise<void> => {
       if (order >= run.present.id) refuse('EPERM', 'the key was written during the rollback');
-      if (row !== undefined) checkRemovable(withBindingRetention(row), run.parts.metadataStore.clockWatch.trustedMs);
+      if (row !== undefined) {
+        checkRemovable(withBindingRetention(row), run.dependencies.metadataStore.clockWatch.trustedMs);
+      }
       if (row !== undefined && !isDirectory(row.mode)) await run.checkSaved(row);
     };
     const remove = (version: number): Promise<void> =>
@@ -238,7 +240,7 @@ export class KeyHistories {
       ino: row.ino,
       deleted: undefined,
     });
-    change.onCommit(() => this.run.parts.activeInodes.get(row.ino)?.endVersion());
+    change.onCommit(() => this.run.dependencies.activeInodes.get(row.ino)?.endVersion());
     return true;
   }
 

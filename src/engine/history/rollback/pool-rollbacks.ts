@@ -110,7 +110,7 @@ async function rollBack(run: RollbackRun, path: Path): Promise<RollbackProgress>
   run.counts.toExamine = marks.count;
   await new TreeMatcher(run, matchers, top, marks).match(outer);
   await buckets.finish();
-  await run.parts.changes.settled();
+  await run.dependencies.changes.settled();
   return { ...run.report(), fraction: 1 };
 }
 
@@ -128,7 +128,7 @@ async function findTop(
     const path = [...pair.path, name];
     const source = await run.source(must(await run.state.dirent(pair.source.ino, name), 'the path was checked').ino);
     if (buckets.away.has(source.ino)) refuse('EINVAL', NOT_ROLLED_BACK);
-    const found = await run.parts.metadataStore.dirent(pair.ino, name);
+    const found = await run.dependencies.metadataStore.dirent(pair.ino, name);
     if (found !== undefined && found.type !== S_IFDIR) refuse('ENOTDIR', 'a file is in the place of the directory');
     const ino: Ino =
       found?.ino ??

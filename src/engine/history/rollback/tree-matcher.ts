@@ -47,7 +47,7 @@ export function within(
   { source, ino, path }: Pair,
   outer: Surroundings,
 ): Surroundings {
-  const live = run.parts.metadataStore.buckets.get(ino);
+  const live = run.dependencies.metadataStore.buckets.get(ino);
   const saved = buckets.savedAt(source.ino);
   const hadKeys = outer.hadKeys || saved !== undefined;
   if (live?.versioning === undefined) return { hadKeys, versions: outer.versions, bucket: outer.bucket };
@@ -156,18 +156,18 @@ export class TreeMatcher {
   }
 
   async #row({ parent, name }: Place): Promise<InodeRow | undefined> {
-    const { metadataStore } = this.run.parts;
+    const { metadataStore } = this.run.dependencies;
     const entry = await metadataStore.dirent(parent, name);
     return entry && metadataStore.inode(entry.ino);
   }
 
   #isSpared(row: InodeRow | undefined): boolean {
-    return row !== undefined && this.run.parts.metadataStore.isSparedByRollback(row.ino, this.run.snapshot.id);
+    return row !== undefined && this.run.dependencies.metadataStore.isSparedByRollback(row.ino, this.run.snapshot.id);
   }
 
   /** The directory is reported in the second pass, which reaches it once. */
   #spare({ path }: Place, row: InodeRow | undefined): false {
-    const isMirror = row !== undefined && this.run.parts.metadataStore.mirrors.get(row.ino) !== undefined;
+    const isMirror = row !== undefined && this.run.dependencies.metadataStore.mirrors.get(row.ino) !== undefined;
     if (this.#isFirstPass) return false;
     if (isMirror) this.run.omit(path, 'path', 'the directory is a mirror, which only its sender changes');
     else this.run.fail(path, NOT_ROLLED_BACK);
@@ -187,7 +187,7 @@ export class TreeMatcher {
     if (isDirectory(row.mode)) {
       // The versions go first. A bucket with Object Lock can only be deleted after its files.
       await run.attempt(() => this.matchers.buckets.remove(row.ino, place.path));
-      const live = run.parts.metadataStore.buckets.get(row.ino);
+      const live = run.dependencies.metadataStore.buckets.get(row.ino);
       const bucket = live?.versioning === undefined ? place.bucket : { live, saved: undefined, path: place.path };
       let left = 0;
       for await (const { name } of run.livePaths.entries(row.ino)) {
@@ -294,7 +294,7 @@ export class TreeMatcher {
     const editor = this.#editor;
     const copy = this.#copies.get(source.ino);
     if (copy !== undefined && (await editor.link(source, copy, place))) return copy;
-    const original = await this.run.parts.metadataStore.inode(source.ino);
+    const original = await this.run.dependencies.metadataStore.inode(source.ino);
     if (original !== undefined && hasName(original) && (await this.matchers.inodes.hasContent(source, original))) {
       if (await (source.links > 1 ? editor.link(source, source.ino, place) : editor.moveBack(source, place))) {
         return source.ino;

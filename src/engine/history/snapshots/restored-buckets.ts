@@ -85,7 +85,7 @@ export class RestoredBuckets {
   constructor(private readonly run: RestoreRun) {}
 
   async load(): Promise<void> {
-    for await (const bucket of tableRows(this.run.state, 'bucket', this.run.parts.clock)) {
+    for await (const bucket of tableRows(this.run.state, 'bucket', this.run.dependencies.clock)) {
       this.#saved.set(bucket.directory, bucket);
     }
   }
@@ -99,7 +99,7 @@ export class RestoredBuckets {
   async restore(saved: Bucket, row: InodeRow, path: Path): Promise<Bucket | undefined> {
     const { run } = this;
     const { name } = saved;
-    const live = run.parts.buckets.get(name);
+    const live = run.dependencies.buckets.get(name);
     if (run.inPlace && live?.directory === row.ino) return this.#compare(saved, live, path);
     let why = 'the directory holds other files';
     if (!run.inPlace) {
@@ -124,7 +124,7 @@ export class RestoredBuckets {
   /** Reports the differences, after it has restored the grants if the caller wants the old permissions. */
   async #compare(saved: Bucket, live: Bucket, path: Path): Promise<Bucket> {
     const { run } = this;
-    const { buckets } = run.parts;
+    const { buckets } = run.dependencies;
     run.checkLive();
     for (const name of run.options.oldPermissions === true ? [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl] : []) {
       if (saved.settings.get(name) !== live.settings.get(name)) {
@@ -158,7 +158,7 @@ export class RestoredBuckets {
     if (owner !== saved.owner) leftOut.push(`its owner, because the user "${saved.owner}" was deleted since`);
     run.checkLive();
     const versioning = { state, objectLock, defaultRetention };
-    const bucket = await run.parts.buckets.create({
+    const bucket = await run.dependencies.buckets.create({
       name,
       owner,
       creator: row,
@@ -175,7 +175,9 @@ export class RestoredBuckets {
 
   /** The name may belong to a new user by now. */
   async #wasDeleted(user: string): Promise<boolean> {
-    const { parts, snapshot } = this.run;
-    return (await parts.metadataStore.index.scan(savedRowRange(deletedUserKey(user), snapshot.id, 1))).length > 0;
+    const { dependencies, snapshot } = this.run;
+    return (
+      (await dependencies.metadataStore.index.scan(savedRowRange(deletedUserKey(user), snapshot.id, 1))).length > 0
+    );
   }
 }

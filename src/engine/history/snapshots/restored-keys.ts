@@ -33,7 +33,7 @@ export interface Place extends Name {
 export async function placeOfKey(run: RestoreRun, source: InodeRow, place: Place): Promise<Place> {
   const { bucket: { live: bucket, depth = 0 } = {}, path } = place;
   if (bucket === undefined || !isRegular(source.mode)) return place;
-  const there = await run.parts.metadataStore.dirent(place.parent, place.name);
+  const there = await run.dependencies.metadataStore.dirent(place.parent, place.name);
   const isEscaped = path[depth] === ESCAPED_KEYS_DIRECTORY;
   const key = (isEscaped ? there === undefined : there?.type === S_IFDIR)
     ? keyAt({ bucket, names: path.slice(depth) })
@@ -79,7 +79,8 @@ export async function moveKeyBack(
   if (key === undefined) return false;
   const saved = await findEscaped(run.state, bucket.saved.directory, key);
   return (
-    saved !== undefined && run.parts.keyTree.moveFromPath({ change, now, bucket: bucket.live, key }, saved.row.ino)
+    saved !== undefined &&
+    run.dependencies.keyTree.moveFromPath({ change, now, bucket: bucket.live, key }, saved.row.ino)
   );
 }
 

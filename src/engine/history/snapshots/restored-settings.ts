@@ -60,7 +60,7 @@ export class RestoredSettings {
   classOf(source: InodeRow): number | undefined {
     return classOf(source) === 0
       ? 0
-      : this.run.parts.metadataStore.classes.numberOf(this.#classNames.get(classOf(source)) ?? '');
+      : this.run.dependencies.metadataStore.classes.numberOf(this.#classNames.get(classOf(source)) ?? '');
   }
 
   /** Returns the class for a copy. If the original had the class of its directory, so has the copy. */
@@ -83,7 +83,7 @@ export class RestoredSettings {
     if (parents !== undefined && classOf(parents[0]) === classOf(source) && classOf(parents[1]) === classOf(row)) {
       return;
     }
-    const { classes } = this.run.parts.metadataStore;
+    const { classes } = this.run.dependencies.metadataStore;
     const old = classOf(source) === 0 ? classes.nameOf(0) : this.#classNames.get(classOf(source));
     const why =
       this.classOf(source) === undefined
@@ -97,7 +97,7 @@ export class RestoredSettings {
   async quota(source: InodeRow, ino: Ino, path: Path): Promise<void> {
     if (source.quota !== source.ino) return;
     const { run } = this;
-    const { metadataStore, quotas } = run.parts;
+    const { metadataStore, quotas } = run.dependencies;
     const value = await run.state.get(quotaKey(source.ino));
     run.checkLive();
     const present = metadataStore.quotas.get(ino)?.state === 'clearing' ? undefined : metadataStore.quotas.get(ino);
@@ -141,7 +141,7 @@ export class RestoredSettings {
       const row = await change.inode(ino);
       const lock = row && missingLock(source, row, change.clockWatch.trustedMs);
       if (row === undefined || lock === undefined || !addsLock(lock)) return undefined;
-      if (why === undefined && run.parts.lockedFiles.needsFlush(ino)) return lock;
+      if (why === undefined && run.dependencies.lockedFiles.needsFlush(ino)) return lock;
       const protection = protectionOf(source, change.clockWatch.trustedMs);
       if (why === undefined) {
         change.skipVersioning();
@@ -153,6 +153,6 @@ export class RestoredSettings {
       }
       return undefined;
     });
-    if (busy !== undefined) await run.parts.locker.set(ino, undefined, busy);
+    if (busy !== undefined) await run.dependencies.locker.set(ino, undefined, busy);
   }
 }

@@ -94,7 +94,7 @@ export class RestoredVersions {
     if (above?.live?.versioning === undefined || above.saved.versioning === undefined || !isRegular(source.mode)) {
       return copy;
     }
-    const { directory } = this.run.parts.changes.checkBucket(above.live);
+    const { directory } = this.run.dependencies.changes.checkBucket(above.live);
     const key = keyAt({ bucket: above.live, names: path.slice(above.depth) });
     if (key !== undefined) {
       const isTaken =
@@ -139,7 +139,7 @@ export class RestoredVersions {
     };
     // The null version is the first row of its key, whatever its age. It waits for the newer ones.
     let waiting: VersionRow | undefined;
-    for await (const rows of pages(run.state, range, run.parts.clock)) {
+    for await (const rows of pages(run.state, range, run.dependencies.clock)) {
       for (const row of rows.map(decodeVersion)) {
         if (waiting !== undefined && (waiting.key !== row.key || waiting.order > row.order)) {
           await one(waiting);
@@ -158,7 +158,7 @@ export class RestoredVersions {
     const { key, version } = saved;
     const name = `${saved.ino === 0 ? 'the delete marker' : 'version'} ${versionIdText(version)}`;
     const standing = (change: MetadataTransaction): Promise<Standing> =>
-      standingOf(change, run.parts.changes.checkBucket(bucket), saved);
+      standingOf(change, run.dependencies.changes.checkBucket(bucket), saved);
     const put = (change: MetadataTransaction, ino: Ino): void => {
       change.skipVersioning();
       putVersion(change, { ...saved, bucket: bucket.directory, ino });

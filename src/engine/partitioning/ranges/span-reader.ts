@@ -45,7 +45,7 @@ export class ExtentReader {
   readonly #lost = new Set<BlobId>();
 
   constructor(private readonly dependencies: RangeDependencies) {
-    this.live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
+    this.live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
   }
 
   async *of(row: InodeRow): AsyncGenerator<Extent, void, undefined> {

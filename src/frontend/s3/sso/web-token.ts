@@ -3,7 +3,8 @@
  * parts in base64url:
  *
  *   PROVIDER  the provider's name
- *   BOX       a nonce of 12 bytes, `WebClaims` as JSON compressed with DEFLATE and encrypted with AES-256-GCM, and the tag of 16 bytes
+ *   BOX       a nonce of 12 bytes, `WebClaims` as JSON compressed with DEFLATE and encrypted with AES-256-GCM, and the
+ *             tag of 16 bytes
  *
  * The claims are encrypted because a presigned URL contains the token. The key and the temporary secret are HMACs under
  * the provider's `tokenSecret`, so all tokens end with their provider. A change of this format needs new labels, which

@@ -10,7 +10,8 @@
  *
  *   unusable (point undefined) ──rebuildFrom──▶ following ──apply──▶ following
  *      ▲                                           │
- *      └────────── damage, failed write ───────────┘  (its file is removed at once, so that the next start makes a new one)
+ *      └────────── damage, failed write ───────────┘  (its file is removed at once, so that the next start makes a new
+ *                                                     one)
  *
  *   apply ──▶ active ──enough rows, bytes, or ms───▶ writing ──thread──▶ file
  *                                                       ▲        │ no space

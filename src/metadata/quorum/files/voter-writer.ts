@@ -4,7 +4,8 @@
  * starts at a new block. A failed sync is final: after any error the writer is discarded, and the next writer starts a
  * new file at the mark.
  *
- *   append:     [create a file, sync its name] ─▶ write, sync and list in one call ─▶ the caller checks the list for promises
+ *   append:     [create a file, sync its name] ─▶ write, sync and list in one call ─▶ the caller checks the list for
+ *               promises
  *   prepare:    zero-fill and sync the space for the next small appends, so that their syncs change no metadata
  *   writeMark:  write and sync one slot of the mark
  *   trim:       the mark names a later first file ─▶ one earlier file is kept for reuse, and the others are deleted

@@ -3,7 +3,8 @@
  * `QuorumLog`.
  *
  *   append ─▶ journal, working replica (committed)
- *   flush:    syncData ─▶ barrier (covers the entries appended before syncData) ─▶ voters write and sync in parallel ─▶ durable
+ *   flush:    syncData ─▶ barrier (covers the entries appended before syncData) ─▶ voters write and sync in parallel ─▶
+ *             durable
  *
  * One flush runs at a time, and later entries wait for the next. A position is replicated when enough voters have
  * synced it, and durable when a replicated barrier also covers it (I2, I4). The journal keeps the entries that are not
@@ -101,7 +102,6 @@ export class LeadingLog implements QuorumLog {
   }
 
   // ── Becoming the leader
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** The durable replicas that can be copied, most advanced first. */
   replicas(except?: VoterLink): ReplicaHolder[] {
@@ -147,7 +147,6 @@ export class LeadingLog implements QuorumLog {
   }
 
   // ── QuorumLog
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   get writable(): boolean {
     return this.#writable && !this.#closed;
@@ -302,7 +301,6 @@ export class LeadingLog implements QuorumLog {
   }
 
   // ── Appending and flushing
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #put(kind: EntryKind, covers: number, payload: Uint8Array): number {
     const record = encodeRecord(this.#history.head, this.epoch, kind, covers, payload, this.#options.cipher);
@@ -430,7 +428,6 @@ export class LeadingLog implements QuorumLog {
   }
 
   // ── Voters
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #context(): LinkContext<VoterLink> {
     const { poolId, cipher, clock, replicas, log } = this.#options;
@@ -520,7 +517,6 @@ export class LeadingLog implements QuorumLog {
   }
 
   // ── Durable replicas
-  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /** Trims from the logs the entries that the replicas of a majority have applied. */
   #replicasMoved(): void {

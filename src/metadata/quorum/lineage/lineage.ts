@@ -111,7 +111,6 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   }
 
   // ── DiskGate
-  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   get contested(): boolean {
     return this.conflict !== undefined;
@@ -136,7 +135,6 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   }
 
   // ── LeadershipRecorder
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   get conflict(): string | undefined {
     if (this.#established !== undefined || (this.#judge().conflicting.length === 0 && !this.admittedForeign)) {
@@ -178,7 +176,6 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   }
 
   // ── Scrub
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   /**
    * Verifies both slots of the record of a disk that is in use, on the media.
@@ -209,7 +206,6 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   }
 
   // ── Reading and writing
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #inUse(): DiskHistory[] {
     return [...this.#entered].flatMap((directory) => this.#seen.get(directory) ?? []);

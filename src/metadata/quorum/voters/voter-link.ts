@@ -331,7 +331,6 @@ export class VoterLink {
   }
 
   // ── Bringing up
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   async #bringUp(disk: Disk, tenure: number, prepared: PreparedVoter | undefined): Promise<void> {
     const { epoch, history, replicas } = this.#context;
@@ -393,7 +392,6 @@ export class VoterLink {
   }
 
   // ── Writing
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #hasWork(): boolean {
     if (this.#state !== 'online' || this.#writer === undefined) return false;
@@ -488,7 +486,6 @@ export class VoterLink {
   }
 
   // ── Going offline
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #checkTenure(tenure: number): void {
     if (tenure !== this.#tenure) throw new TenureEnded();

@@ -35,7 +35,12 @@ await t.test('the interface', (t) => checkClient(t, store));
 
 await t.test('transient failures are retried, and others are not', async (t) => {
   const reset: Fault = ({ response }) => void response.destroy();
-  proxy.next(slowDown, () => s3Error(500, 'InternalError'), reset, () => s3Error(409, 'ConditionalRequestConflict')); // prettier-ignore
+  proxy.next(
+    slowDown,
+    () => s3Error(500, 'InternalError'),
+    reset,
+    () => s3Error(409, 'ConditionalRequestConflict'),
+  );
   await client.create('a', [data]);
   t.equal(proxy.seen.length, 5);
   for (const [status, name, code] of [
@@ -159,10 +164,12 @@ await t.test('the trial of a store names what is unsuitable, and leaves nothing'
     proxy.always = async (exchange) => (await fault(exchange)) ?? exchange.forward();
     return tryStore(await connect(), systemRandom);
   };
-  const setting = (settings: Record<string, string>): Fault => ({ url }) => {
-    const body = settings[/\?([\w-]+)=?$/.exec(url)?.[1] ?? ''];
-    return body === undefined ? undefined : { status: 200, body: `<Configuration>${body}</Configuration>` };
-  }; // prettier-ignore
+  const setting =
+    (settings: Record<string, string>): Fault =>
+    ({ url }) => {
+      const body = settings[/\?([\w-]+)=?$/.exec(url)?.[1] ?? ''];
+      return body === undefined ? undefined : { status: 200, body: `<Configuration>${body}</Configuration>` };
+    };
   const versioning = '<Status>Enabled</Status>';
   const rule = (prefix: string, action: string): string =>
     `<Rule><ID>r</ID><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter>${action}</Rule>`;

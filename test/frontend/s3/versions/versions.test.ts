@@ -174,12 +174,13 @@ t.test('a lock is refused where it would not be enforced', async (t) => {
     '2001-01-01T00:00:00Z',
     '9999-12-31T23:00:00-05:00',
   ];
-  for (const bad of [
+  const badHeaders: Record<string, string>[] = [
     ...dates.map((date) => ({ [until]: date })),
     { [mode]: '' },
     { [mode]: 'FOREVER' },
     { [hold]: 'YES' },
-  ]) {
+  ];
+  for (const bad of badHeaders) {
     t.equal(await send({ ...good, ...bad }), 'InvalidArgument', JSON.stringify(bad));
   }
   t.equal(await codeOf(s3.headObject({ Bucket, Key })), '404');
