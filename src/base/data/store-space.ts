@@ -6,16 +6,21 @@
 export interface StoreSpace {
   readonly totalBytes: number;
   readonly freeBytes: number;
+  /** The pool has too few working disks to store anything. Without this, it would only seem to be full. */
+  readonly refusesWrites: boolean;
 }
 
-/**
- * Any value in a request asks for the space. The answer has the total and the free bytes, with a space between them.
- */
+/** Any value in a request asks for the space. The answer is "TOTAL FREE" in bytes, or "TOTAL FREE unwritable". */
 export const SPACE_HEADER = 'x-ostraka-space';
 
-export const formatStoreSpace = ({ totalBytes, freeBytes }: StoreSpace): string => `${totalBytes} ${freeBytes}`;
+export function formatStoreSpace({ totalBytes, freeBytes, refusesWrites }: StoreSpace): string {
+  const sizes = `${totalBytes} ${freeBytes}`;
+  return refusesWrites ? `${sizes} unwritable` : sizes;
+}
 
 export function parseStoreSpace(text: string | undefined): StoreSpace | undefined {
-  const [, total, free] = /^(\d{1,16}) (\d{1,16})$/.exec(text ?? '') ?? [];
-  return total === undefined || free === undefined ? undefined : { totalBytes: Number(total), freeBytes: Number(free) };
+  const match = /^(\d{1,16}) (\d{1,16})( unwritable)?$/.exec(text ?? '');
+  if (match === null) return undefined;
+  const [, total, free, unwritable] = match;
+  return { totalBytes: Number(total), freeBytes: Number(free), refusesWrites: unwritable !== undefined };
 }

@@ -73,3 +73,6 @@ export const STORE_LISTING_MS = 10_000;
 export const CODING_SLICE_BYTES = 1 * MiB;
 /** A read of a record takes the header and the frames in one request if no more than this lies between them. */
 export const RECORD_GAP_BYTES_MAX = 128 * KiB;
+
+/** A probe asks a store whether it takes writes if its last answer is this old. */
+export const STORE_SPACE_AGE_MS = 30_000;

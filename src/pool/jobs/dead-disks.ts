@@ -12,6 +12,7 @@
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import { ignoreFailure } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../data/disk/disk-set.js';
@@ -23,7 +24,13 @@ import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { OUTAGE_POLL_MS, REBUILD_PLAN_MS } from '../limits.js';
 import { OutageTimes } from '../members/outage-times.js';
 import type { PlannedOutages } from '../members/planned-outages.js';
-import { rebuildObstacles, type DiskUse, type Obstacle, type RebuildScene } from '../members/rebuild-obstacles.js';
+import {
+  rebuildObstacles,
+  withOtherPartitions,
+  type DiskUse,
+  type Obstacle,
+  type RebuildScene,
+} from '../members/rebuild-obstacles.js';
 import type { CountedContents, DiskContents } from './disk-contents.js';
 import type { JobRunner } from './jobs.js';
 
@@ -169,7 +176,8 @@ export class DeadDisks implements DeadShards {
   async outlook(): Promise<Map<DiskNumber, Obstacle[]> | undefined> {
     const counted = await this.#options.contents.current();
     if (counted === undefined) return undefined;
-    const use = await this.#measure(counted);
+    const ownUse = await this.#measure(counted);
+    const use = withOtherPartitions(ownUse, await this.#usedBytesOfStores());
     const disks = this.#options.diskSet.membership.members.filter(
       ({ role, state }) => role === 'data' && state === 'active',
     );
@@ -215,6 +223,11 @@ export class DeadDisks implements DeadShards {
     const writable = diskSet.members().filter(takesWrites);
     const isWritable = (disk: DiskNumber): boolean => writable.some(({ member }) => member.number === disk);
     return { grouping: namespace.classes.defined, members: diskSet.membership.members, isWritable };
+  }
+
+  /** False for a witness. */
+  #holdsData(disk: DiskNumber): boolean {
+    return this.#options.diskSet.membership.members.some(({ number, role }) => number === disk && role === 'data');
   }
 
   #isPlanned(disk: DiskNumber): boolean {
@@ -263,11 +276,14 @@ export class DeadDisks implements DeadShards {
    */
   async #refill({ hasStaleShards }: DeathDuties): Promise<void> {
     const { jobs, log } = this.#options;
-    const disks = this.#times.recovered;
-    if (disks.length === 0 || hasStaleShards()) return;
-    log('info', 'data is being moved to disks that have returned', { disks });
-    if (!jobs.isActive('rebalance')) await jobs.start('rebalance');
-    for (const disk of disks) this.#times.forget(disk);
+    const { recovered } = this.#times;
+    if (recovered.length === 0 || hasStaleShards()) return;
+    const disks = recovered.filter((disk) => this.#holdsData(disk));
+    if (disks.length > 0) {
+      log('info', 'data is being moved to disks that have returned', { disks });
+      if (!jobs.isActive('rebalance')) await jobs.start('rebalance');
+    }
+    for (const disk of recovered) this.#times.forget(disk);
   }
 
   get #isPlanOld(): boolean {
@@ -278,9 +294,7 @@ export class DeadDisks implements DeadShards {
   async #plan(dead: readonly DiskNumber[]): Promise<void> {
     const { diskSet, jobs, contents, clock } = this.#options;
     const planned = { membership: diskSet.membership, lastHeal: jobs.history('heal')[0] };
-    const disks = dead.filter((disk) =>
-      planned.membership.members.some(({ number, role }) => number === disk && role === 'data'),
-    );
+    const disks = dead.filter((disk) => this.#holdsData(disk));
     // During a heal, the count lags behind the free space, and the moved shards would take room twice.
     if (jobs.isActive('heal') && disks.length > 0 && disks.every((disk) => this.#plans.get(disk)?.hasWork)) return;
     const plans = new Map<DiskNumber, Plan>();
@@ -317,6 +331,17 @@ export class DeadDisks implements DeadShards {
     }
     await storage.capacity();
     return { shardBytes: this.#bytesByClass(disks), roomBytes: storage.roomBytes(), reclaimableBytes };
+  }
+
+  async #usedBytesOfStores(): Promise<Map<DiskNumber, number>> {
+    const usedBytes = new Map<DiskNumber, number>();
+    for (const { member, disk } of this.#options.diskSet.members()) {
+      if (member.role !== 'data' || disk?.remote !== true) continue;
+      // The health reports a store that fails.
+      const capacity = await disk.capacity().catch(ignoreFailure);
+      if (capacity !== undefined) usedBytes.set(member.number, capacity.totalBytes - capacity.freeBytes);
+    }
+    return usedBytes;
   }
 
   #bytesByClass(disks: CountedContents['disks']): DiskUse['shardBytes'] {

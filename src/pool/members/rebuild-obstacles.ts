@@ -63,6 +63,26 @@ export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: Di
   });
 }
 
+/**
+ * Scales a partition's shards up to all that its stores hold, because the other partitions would rebuild into the same
+ * room.
+ * @param usedBytes the used space of each store
+ */
+export function withOtherPartitions(use: DiskUse, usedBytes: ReadonlyMap<DiskNumber, number>): DiskUse {
+  const classes = [...use.shardBytes.values()];
+  const shardBytes = new Map<string, Map<DiskNumber, number>>();
+  for (const [name, byDisk] of use.shardBytes) {
+    const scaled = new Map<DiskNumber, number>();
+    for (const [disk, bytes] of byDisk) {
+      const ownBytes = sum(classes.map((each) => each.get(disk) ?? 0));
+      const allBytes = Math.max(ownBytes, usedBytes.get(disk) ?? 0);
+      scaled.set(disk, bytes === 0 ? 0 : Math.round((bytes / ownBytes) * allBytes));
+    }
+    shardBytes.set(name, scaled);
+  }
+  return { ...use, shardBytes };
+}
+
 /** Returns the room that the shards of a class lack on the remaining disks. */
 function lackingBytes({ grouping, members }: RebuildScene, { need, left }: ClassRemainder, use: DiskUse): number {
   const targets = disksOfClass(grouping, need, members);

@@ -135,7 +135,7 @@ export class ObjectDirectory implements OpenDirectory {
     const extents = this.catalog.contents.files.flatMap((file) => file.extents);
     const usedBytes = extents.reduce((sum, { bytes }) => sum + bytes, await this.#segments.usedBytes());
     const reported = this.#capacityBytes === undefined ? await this.store.space() : undefined;
-    if (reported !== undefined) return reported;
+    if (reported !== undefined) return { totalBytes: reported.totalBytes, freeBytes: reported.freeBytes };
     const totalBytes = this.#capacityBytes ?? usedBytes + STORE_FREE_BYTES;
     return { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes) };
   }
@@ -146,6 +146,8 @@ export class ObjectDirectory implements OpenDirectory {
 
   /** See `Disk.tryWriting`. The object is a part that no file names, so a sweep deletes it if it stays. */
   async tryWriting(): Promise<void> {
+    const refusal = await this.store.writeRefusal();
+    if (refusal !== undefined) throw refusal;
     const key = partKey(newUuid(this.#random), 0);
     this.catalog.leftParts();
     await this.store.create(key, new Uint8Array(STORE_TRIAL_BYTES));

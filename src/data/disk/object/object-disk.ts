@@ -82,6 +82,10 @@ export class ObjectDisk implements Disk {
     return this.#opened.store.harmfulSetting();
   }
 
+  writeRefusal(): Promise<OperatingError | undefined> {
+    return this.#opened.store.writeRefusal();
+  }
+
   tryWriting(): Promise<void> {
     return this.#opened.tryWriting();
   }

@@ -8,6 +8,7 @@ import { noTraffic, type Transfers } from '../../../base/data/traffic.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
 import type { ListedPage, ListOptions, ObjectClient } from './object-client.js';
+import { STORE_SPACE_AGE_MS } from '../limits.js';
 
 export class Store {
   readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
@@ -18,6 +19,7 @@ export class Store {
   readonly #running = new Set<(error: OperatingError) => void>();
   #ended: OperatingError | undefined;
   #space: StoreSpace | undefined;
+  #spaceAskedMs = -Infinity;
 
   constructor(
     client: ObjectClient,
@@ -48,8 +50,17 @@ export class Store {
    * is offline.
    */
   async space(): Promise<StoreSpace | undefined> {
+    this.#spaceAskedMs = this.clock.monotonicMs();
     this.#space = (await this.#client.space?.().catch(ignoreFailure)) ?? this.#space;
     return this.#space;
+  }
+
+  /** Returns EROFS if the store says that it takes no writes. No write would show that, because it also has no room. */
+  async writeRefusal(): Promise<OperatingError | undefined> {
+    const isOld = this.clock.monotonicMs() - this.#spaceAskedMs >= STORE_SPACE_AGE_MS;
+    const space = isOld ? await this.space() : this.#space;
+    if (space?.refusesWrites !== true) return undefined;
+    return this.error('EROFS', '', 'has too few working disks to take writes', 'Run "ostraka status" on its host.');
   }
 
   checkUsable(): void {

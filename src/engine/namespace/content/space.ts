@@ -151,8 +151,8 @@ export class Space {
   async storeSpace(): Promise<StoreSpace> {
     await this.refreshIfOld();
     if (this.blobRoomOf(0) < this.usableBytesOf(0) * FREE_SHARE_OF_POOL) await this.freeDeleted();
-    const { usableBytes, availableBytes } = await this.capacity();
-    return { totalBytes: usableBytes, freeBytes: availableBytes };
+    const { usableBytes, availableBytes, refusal } = await this.capacity();
+    return { totalBytes: usableBytes, freeBytes: availableBytes, refusesWrites: refusal !== undefined };
   }
 
   /** Returns the user data of a class that this much space on the disks holds. */

@@ -9,6 +9,7 @@ import type {
   ListOptions,
   ObjectClient,
 } from '../../../../src/data/disk/object/object-client.js';
+import type { StoreSpace } from '../../../../src/base/data/store-space.js';
 
 export interface StoreCall {
   readonly kind: 'create' | 'read' | 'delete' | 'list';
@@ -36,6 +37,8 @@ export class MemoryStore {
   /** If false, the store overwrites objects, as one does that ignores conditional writes. */
   conditional = true;
   capacityBytes: number | undefined;
+  /** What the store reports, if it is a host's pool. */
+  space: StoreSpace | undefined;
   openClients = 0;
   readonly #sent = new Map<string, Buffer>();
   #late: (() => unknown)[] = [];
@@ -67,6 +70,7 @@ export class MemoryStore {
           for (const key of keys) this.objects.delete(key);
         }),
       list: (options) => this.#call({ kind: 'list', key: options.prefix }, () => this.#list(options)),
+      space: async () => this.space,
       close: () => {
         this.openClients--;
       },

@@ -6,6 +6,7 @@ import { newUuid } from '../../../../src/base/data/ids.js';
 import { ignoreFailure } from '../../../../src/base/errors.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import type { Disk } from '../../../../src/data/disk/device/disk.js';
+import { takesWrites } from '../../../../src/data/disk/disk-set.js';
 import { readWhole } from '../../../../src/data/disk/device/media.js';
 import { tryWriting } from '../../../../src/data/disk/device/trial.js';
 import { withDirectory } from '../../../../src/data/disk/identity/disk-opener.js';
@@ -13,7 +14,7 @@ import { initialiseDisks } from '../../../../src/data/disk/identity/initialise-d
 import type { Membership } from '../../../../src/data/disk/identity/membership.js';
 import { addFeatures, inspectSuperblock, readSuperblock } from '../../../../src/data/disk/identity/superblock-file.js';
 import { clearMarks } from '../../../../src/data/disk/identity/unfinished.js';
-import { STORE_PART_BYTES, STORE_PROBE_INTERVAL_MS } from '../../../../src/data/disk/limits.js';
+import { STORE_PART_BYTES, STORE_PROBE_INTERVAL_MS, STORE_SPACE_AGE_MS } from '../../../../src/data/disk/limits.js';
 import { objectOpener, openObjectDirectory } from '../../../../src/data/disk/object/object-opener.js';
 import { openWatchedDiskSet } from '../../../../src/data/disk/watched-disk-set.js';
 import {
@@ -195,6 +196,26 @@ void t.test('probes are rare, and notice another writer (I9), an outage and an e
   await set.probeNow();
   await set.probeNow();
   t.same([set.members()[0]?.reason?.code, store.keys()], ['ENOENT', []]);
+});
+
+void t.test('a store that has lost too many disks does not pass for a full one (I19)', async (t) => {
+  const store = new MemoryStore();
+  const membership = await initialise(store);
+  const clock = new ManualClock();
+  const opener = openerOf(store, clock);
+  const set = await openWatchedDiskSet({ opener, clock, membership, searchDirectories: [], log: () => undefined });
+  t.teardown(() => set.close());
+  const takesWritesLater = async (refusesWrites: boolean): Promise<boolean> => {
+    store.space = { totalBytes: 64 * MiB, freeBytes: 0, refusesWrites };
+    await clock.advance(STORE_SPACE_AGE_MS);
+    await set.probeNow();
+    await set.probeNow();
+    return set.members().some(takesWrites);
+  };
+  t.ok(await takesWritesLater(false), 'a full store stays in use');
+  t.notOk(await takesWritesLater(true));
+  t.notOk(await takesWritesLater(true), 'it does not return while it refuses');
+  t.ok(await takesWritesLater(false), 'it returns with its disks');
 });
 
 void t.test('the free space of a store follows its records', async (t) => {
