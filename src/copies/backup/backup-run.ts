@@ -68,7 +68,9 @@ export class BackupRun {
       interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
     const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
     await this.#dropExcept(base?.snapshot, pending?.snapshot);
-    const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
+
+    const pendingBase = interrupted?.base === undefined ? undefined : base;
+    const resumed = pending !== undefined && (await this.#resume(pending.snapshot, pendingBase));
     if (resumed) base = await this.#usable(pending);
     for (let copies = 1; ; copies++) {
       const snapshot = await this.#snapshotOrPresent();
@@ -90,15 +92,15 @@ export class BackupRun {
   async #usable(base: KeptState | undefined): Promise<KeptState | undefined> {
     const { lastState, startsOver, damage } = this.backup;
     if (base?.state.id === lastState) return startsOver === true ? undefined : base;
-    const damaged =
-      damage === undefined
-        ? []
-        : (await this.destination.points()).filter(({ point }) => damage.points.includes(point));
+    if (damage === undefined) return base;
+    const points = await this.destination.points();
+    const damaged = points.filter(({ point }) => damage.points.includes(point));
     return damaged.some(({ state }) => state === base?.state.id) ? undefined : base;
   }
 
   #missingOf(base: KeptState | undefined): MissingFiles {
-    return (base?.state.id === this.backup.lastState && this.backup.missing) || NO_FILES;
+    if (base?.state.id !== this.backup.lastState) return NO_FILES;
+    return this.backup.missing ?? NO_FILES;
   }
 
   async #result({ name, created }: Snapshot, isFull: boolean, resumed: boolean): Promise<RunResult> {
@@ -112,23 +114,22 @@ export class BackupRun {
         '"ostraka backup check" has the details.',
       );
     }
+
     if (damage?.newest === false) {
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
     }
     for (const { message } of risks) this.#notes.add(message);
+
     const lastFailure =
       damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
     await this.#verification.update({ lastFailure, checkFailed: undefined });
-    const copied = {
+    return {
       snapshot: name,
       at: created.seconds,
       sent_bytes: this.destination.sentBytes,
       is_full: isFull,
       resumed,
       bucket_map: this.#mapMark,
-    };
-    return {
-      ...copied,
       ...lacks,
       expired_points: this.#expired,
       repaired_objects: this.#repaired,
@@ -142,20 +143,26 @@ export class BackupRun {
       await this.#send(pending, base, true);
       return true;
     } catch (thrown) {
+      if (isErrno(thrown, 'ESTALE')) return false;
       const isTooLarge = isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT');
-      if (isErrno(thrown, 'ESTALE') || (isTooLarge && (await this.#hasShrunk(pending, base).catch(ignoreFailure)))) {
-        return false;
-      }
+      if (!isTooLarge) throw thrown;
+      const hasShrunk = await this.#hasShrunk(pending, base).catch(ignoreFailure);
+      if (hasShrunk) return false;
       throw thrown;
     }
   }
 
   async #hasShrunk(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
-    const bytesOf = async (snapshot: Snapshot): Promise<number> =>
-      (await (await this.#outgoing(snapshot, base)).measure(this.work.signal)).bytes;
-    const hasShrunk = (await bytesOf(await this.#takeSnapshot())) < SMALLER_SHARE * (await bytesOf(pending));
+    const bytesOf = async (snapshot: Snapshot): Promise<number> => {
+      const outgoing = await this.#outgoing(snapshot, base);
+      const { bytes } = await outgoing.measure(this.work.signal);
+      return bytes;
+    };
+    const present = await this.#takeSnapshot();
+    const presentBytes = await bytesOf(present);
+    const pendingBytes = await bytesOf(pending);
     await this.#dropExcept(base?.snapshot, pending);
-    return hasShrunk;
+    return presentBytes < SMALLER_SHARE * pendingBytes;
   }
 
   #outgoing(snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
@@ -170,7 +177,7 @@ export class BackupRun {
   }
 
   #isOwn(snapshot: Snapshot): boolean {
-    return this.#own.some(({ name, id = snapshot.id }) => name === snapshot.name && id === snapshot.id);
+    return this.#own.some(({ name, id }) => name === snapshot.name && (id === undefined || id === snapshot.id));
   }
 
   async #record(snapshots: Backup['snapshots']): Promise<void> {
@@ -184,7 +191,8 @@ export class BackupRun {
   async #snapshotOrPresent(): Promise<Snapshot> {
     const { pool, clock } = this.site;
     try {
-      return pool.readOnlyReason === undefined ? await this.#takeSnapshot() : refuse('EROFS', 'the pool is read-only');
+      if (pool.readOnlyReason !== undefined) refuse('EROFS', 'the pool is read-only');
+      return await this.#takeSnapshot();
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       if (code !== 'EROFS' && code !== 'ENOSPC') throw thrown;
@@ -205,14 +213,19 @@ export class BackupRun {
     const earlier = this.#own;
     this.work.signal.throwIfAborted();
     await this.#record([...earlier, { name }]);
+
     const revision = await cluster?.mapRevision().catch(ignoreFailure);
     const ownership = watchOwnership(this.site);
     const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
       throw thrown;
     });
-    await this.#record([...earlier, { name, id: snapshot.id, owned: cluster && ownership() }]);
-    this.#mapMark = cluster && `${revision}-${await cluster.mapRevision().catch(ignoreFailure)}`;
+    const owned = cluster === undefined ? undefined : ownership();
+    await this.#record([...earlier, { name, id: snapshot.id, owned }]);
+    if (cluster !== undefined) {
+      const revisionAfter = await cluster.mapRevision().catch(ignoreFailure);
+      this.#mapMark = `${revision}-${revisionAfter}`;
+    }
     return snapshot;
   }
 
@@ -236,11 +249,15 @@ export class BackupRun {
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
     const { transfer } = outgoing;
-    const kept = (await site.states(backup.path)).find((each) => each.snapshot.id === snapshot.id);
-    const isFolder = isPresent(snapshot)
-      ? isDirectory((await rowAt(site.pool.namespace.metadataStore, stored(backup.path)))?.mode ?? 0)
-      : kept !== undefined;
+    const states = await site.states(backup.path);
+    const kept = states.find((each) => each.snapshot.id === snapshot.id);
+    let isFolder = kept !== undefined;
+    if (isPresent(snapshot)) {
+      const row = await rowAt(site.pool.namespace.metadataStore, stored(backup.path));
+      isFolder = isDirectory(row?.mode ?? 0);
+    }
     if (!isFolder) refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
+
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
     const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot);
@@ -249,6 +266,7 @@ export class BackupRun {
         'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
       );
     }
+
     const delivery: Delivery = {
       transfer,
       force: work.force,
@@ -276,8 +294,13 @@ export class BackupRun {
       // The destination has published the state, and only its answer was lost.
       if (error.code !== 'EALREADY') throw error;
     }
-    const times = { at: snapshot.created.seconds, finished_at: site.clock.now().seconds };
-    const report = { ...times, sent_bytes: destination.sentBytes - sentBefore, is_full: increment === undefined };
+
+    const report = {
+      at: snapshot.created.seconds,
+      finished_at: site.clock.now().seconds,
+      sent_bytes: destination.sentBytes - sentBefore,
+      is_full: increment === undefined,
+    };
     const older = base && (await this.#outgoing(base.snapshot).catch(ignoreFailure));
     const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
     work.gauge.begin('checking');
@@ -302,7 +325,8 @@ export class BackupRun {
 
   async #expire(delivery: Delivery): Promise<void> {
     if (this.site.pool.namespace.gate.undecided) {
-      return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
+      this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
+      return;
     }
     this.work.gauge.begin('expiring');
     try {
@@ -327,10 +351,12 @@ export async function dropOwnSnapshots(
   kept: readonly (Snapshot | undefined)[],
 ): Promise<Backup['snapshots']> {
   const left: Backup['snapshots'][number][] = [];
-  for (const { name, id = site.pool.namespace.snapshots.get(name)?.id, owned } of own) {
-    if (id !== undefined && (kept.some((each) => each?.id === id) || !(await site.dropSnapshot({ name, id })))) {
-      left.push({ name, id, ...(owned && { owned }) });
-    }
+  for (const { name, id: recordedId, owned } of own) {
+    const id = recordedId ?? site.pool.namespace.snapshots.get(name)?.id;
+    if (id === undefined) continue;
+    const isKept = kept.some((each) => each?.id === id);
+    const isDropped = !isKept && (await site.dropSnapshot({ name, id }));
+    if (!isDropped) left.push(owned === undefined ? { name, id } : { name, id, owned });
   }
   return left;
 }

@@ -53,17 +53,16 @@ export type Settings = Pick<
   | 'verifySeconds'
 >;
 
-interface Performance extends Work {
+interface AbortableWork extends Work {
   readonly abort: AbortController;
 }
 
 /**
  * A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour.
  */
-function isDue(
-  { everySeconds, lastGood, lastRunSeconds = lastGood?.at, lastFailure, damage }: Backup,
-  nowSeconds: number,
-): boolean {
+function isDue(backup: Backup, nowSeconds: number): boolean {
+  const { everySeconds, lastGood, lastFailure, damage } = backup;
+  const lastRunSeconds = backup.lastRunSeconds ?? lastGood?.at;
   if (everySeconds === undefined) return false;
   // A retry would not find the files that the pool cannot read.
   const needsRetry = lastFailure === undefined ? damage?.newest === true : lastFailure.code !== INCOMPLETE;
@@ -74,12 +73,17 @@ function isDue(
   );
 }
 
+/** A repository is known by its id, wherever it lies. A mirror has only its address. */
+function isSameDestination(a: DestinationAccess, b: DestinationAccess): boolean {
+  return (a.key?.store ?? a.address) === (b.key?.store ?? b.address);
+}
+
 export class BackupService implements CopiesReporter {
   readonly site: Site;
   readonly definitions: Definitions;
-  readonly #performing = new Map<Performance, Promise<unknown>>();
+  readonly #performing = new Map<AbortableWork, Promise<unknown>>();
   /** What has each backup to itself. */
-  readonly #owners = new Map<string, { readonly work: Performance; readonly ended: Promise<unknown> }>();
+  readonly #owners = new Map<string, { readonly work: AbortableWork; readonly ended: Promise<unknown> }>();
   readonly #scheduled = new Set<string>();
   readonly #retries = new Map<string, { readonly failures: number; readonly atMs: number }>();
   readonly #adding = new Mutex();
@@ -97,20 +101,23 @@ export class BackupService implements CopiesReporter {
       everyMs: POLL_MS,
       step: () => this.round(),
     });
-    tasks.include(async () => (await this.#readable().catch(orElse([]))).map((backup) => this.#statusOf(backup)));
+    tasks.include(async () => {
+      const backups = await this.#readable().catch(orElse([]));
+      return backups.map((backup) => this.#statusOf(backup));
+    });
   }
 
   /** The status reports definitions that cannot be read. */
   async #readable(): Promise<Backup[]> {
-    const all = await Promise.all(
-      (await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)),
-    );
+    const names = await this.definitions.names();
+    const all = await Promise.all(names.map((name) => this.definitions.get(name).catch(ignoreFailure)));
     return all.filter((backup) => backup !== undefined);
   }
 
   #statusOf({ name, lastFailure, lastGood, damage }: Backup): TaskStatus {
     const reason = lastFailure?.message ?? (damage?.newest === true ? 'the newest copy is damaged' : undefined);
-    const state = reason !== undefined ? 'failing' : this.#owners.has(name) ? 'running' : 'idle';
+    const activity = this.#owners.has(name) ? 'running' : 'idle';
+    const state = reason === undefined ? activity : 'failing';
     return { name: `backup/${name}`, what: 'a backup', state, succeededAt: lastGood?.at, reason };
   }
 
@@ -132,7 +139,7 @@ export class BackupService implements CopiesReporter {
   /** @param connection ends the work when it aborts */
   perform<T>(
     connection: AbortSignal | undefined,
-    act: (work: Performance) => Promise<T>,
+    act: (work: AbortableWork) => Promise<T>,
     gauge = new Meter(this.site.clock),
   ): Promise<T> {
     const abort = new AbortController();
@@ -143,6 +150,7 @@ export class BackupService implements CopiesReporter {
       return act(work);
     };
     connection?.addEventListener('abort', end);
+
     const result = run().finally(() => {
       connection?.removeEventListener('abort', end);
       this.#performing.delete(work);
@@ -152,15 +160,18 @@ export class BackupService implements CopiesReporter {
   }
 
   /** @param interrupts ends the present owner's work, instead of waiting for it */
-  async #own<T>(name: string, work: Performance, interrupts: boolean, act: () => Promise<T>): Promise<T> {
+  async #exclusively<T>(name: string, work: AbortableWork, interrupts: boolean, act: () => Promise<T>): Promise<T> {
     const aborted = new Promise((resolve) => work.signal.addEventListener('abort', resolve));
-    for (let owner; (owner = this.#owners.get(name)) !== undefined;) {
+    for (;;) {
+      const owner = this.#owners.get(name);
+      if (owner === undefined) break;
       work.signal.throwIfAborted();
       if (interrupts) owner.work.abort.abort(cancelled(`the backup "${name}" is being changed or removed`));
       work.gauge.follows = owner.work.gauge;
       await Promise.race([owner.ended, aborted]);
       work.gauge.follows = undefined;
     }
+
     work.signal.throwIfAborted();
     const result = act().finally(() => this.#owners.delete(name));
     this.#owners.set(name, { work, ended: result.catch(ignoreFailure) });
@@ -168,11 +179,9 @@ export class BackupService implements CopiesReporter {
   }
 
   #report(backup: Backup): BackupReport {
-    return backupReport(
-      backup,
-      this.site.clock.now().seconds,
-      this.#owners.get(backup.name)?.work.gauge.report() ?? null,
-    );
+    const nowSeconds = this.site.clock.now().seconds;
+    const progress = this.#owners.get(backup.name)?.work.gauge.report() ?? null;
+    return backupReport(backup, nowSeconds, progress);
   }
 
   async reports(): Promise<CopiesReport> {
@@ -257,23 +266,22 @@ export class BackupService implements CopiesReporter {
     } finally {
       const packs = opened.flatMap(({ suspects = [] }) => [...suspects]);
       if (isIncomplete || packs.length > 0) {
-        await this.#suspect(access, { packs, isIncomplete }, work).catch(ignoreFailure);
+        await this.#recordSuspects(access, { packs, isIncomplete }, work).catch(ignoreFailure);
       }
     }
   }
 
-  async #suspect(
-    { key, address }: DestinationAccess,
+  async #recordSuspects(
+    access: DestinationAccess,
     { packs, isIncomplete }: { packs: string[]; isIncomplete: boolean },
     work: Work,
   ): Promise<void> {
-    const backup = (await this.definitions.all()).find(
-      ({ target }) => (target.key?.store ?? target.address) === (key?.store ?? address),
-    );
+    const all = await this.definitions.all();
+    const backup = all.find(({ target }) => isSameDestination(target, access));
     if (backup === undefined) return;
-    await this.definitions.update(backup.name, {
-      suspects: [...new Set([...(backup.suspects ?? []), ...packs])].slice(0, SUSPECTS_MAX),
-    });
+    const suspects = new Set(backup.suspects);
+    for (const pack of packs) suspects.add(pack);
+    await this.definitions.update(backup.name, { suspects: [...suspects].slice(0, SUSPECTS_MAX) });
     // The restore must not wait for a run. The next one examines the suspects.
     if (isIncomplete && !this.#owners.has(backup.name)) {
       await this.perform(
@@ -292,7 +300,9 @@ export class BackupService implements CopiesReporter {
       import('./repository/open-repository.js'),
       import('./repository-destination.js'),
     ]);
-    return (await findRepository(repositoryOptions(access, { ...work, random: this.site.random }))).header;
+    const options = repositoryOptions(access, { ...work, random: this.site.random });
+    const { header } = await findRepository(options);
+    return header;
   }
 
   /**
@@ -304,7 +314,7 @@ export class BackupService implements CopiesReporter {
     settings: Settings,
     header: RepositoryHeader | undefined,
     replaces: boolean,
-    work: Performance,
+    work: AbortableWork,
   ): Promise<BackupReport> {
     const { name, target, path } = settings;
     checkBackupName(name);
@@ -315,6 +325,7 @@ export class BackupService implements CopiesReporter {
         refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
       }
       if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
+
       const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
       if (rival !== undefined) {
         refuse(
@@ -323,17 +334,17 @@ export class BackupService implements CopiesReporter {
           'Give each backup a directory or a prefix of its own.',
         );
       }
+
       await this.#create(settings, header, work);
       await this.withDestination(target, undefined, work, (opened) => opened.points());
-      return this.#own(name, work, true, async () => {
-        const old = (await this.definitions.all()).find((each) => each.name === name);
-        const isSame =
-          old?.path.join('/') === path.join('/') &&
-          (old.target.key?.store ?? old.target.address) === (target.key?.store ?? target.address);
-        const backup = {
-          ...(isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] }),
-          ...settings,
-        };
+      return this.#exclusively(name, work, true, async () => {
+        const current = await this.definitions.all();
+        const old = current.find((each) => each.name === name);
+        const isSame = old?.path.join('/') === path.join('/') && isSameDestination(old.target, target);
+        const history = isSame
+          ? old
+          : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
+        const backup = { ...history, ...settings };
         await this.definitions.put(backup);
         this.#retries.delete(name);
         return backupReport(backup, this.site.clock.now().seconds, null);
@@ -359,41 +370,37 @@ export class BackupService implements CopiesReporter {
   }
 
   /** Ends the work on a backup, and lets `act` change it. */
-  change<T>(name: string, work: Performance, act: (backup: Backup) => Promise<T>): Promise<T> {
-    return this.#own(name, work, true, async () => act(await this.definitions.get(name)));
+  change<T>(name: string, work: AbortableWork, act: (backup: Backup) => Promise<T>): Promise<T> {
+    return this.#exclusively(name, work, true, async () => act(await this.definitions.get(name)));
   }
 
   /** Removes a backup and its snapshots, but nothing at its destination. Returns the snapshots that stay. */
-  remove(name: string, keepsSnapshots: boolean, work: Performance): Promise<string[]> {
-    return this.#own(name, work, true, async () => {
-      if (!(await this.definitions.names()).includes(name)) noSuchBackup(name);
+  remove(name: string, keepsSnapshots: boolean, work: AbortableWork): Promise<string[]> {
+    return this.#exclusively(name, work, true, async () => {
+      const names = await this.definitions.names();
+      if (!names.includes(name)) noSuchBackup(name);
       // A definition that cannot be read must be removable too.
-      const own = (await this.definitions.get(name).catch(ignoreFailure))?.snapshots ?? [];
-      const left = await dropOwnSnapshots(
-        this.site,
-        own,
-        keepsSnapshots ? this.site.pool.namespace.snapshots.all() : [],
-      );
+      const backup = await this.definitions.get(name).catch(ignoreFailure);
+      const kept = keepsSnapshots ? this.site.pool.namespace.snapshots.all() : [];
+      const left = await dropOwnSnapshots(this.site, backup?.snapshots ?? [], kept);
       await this.definitions.delete(name);
       this.#retries.delete(name);
       return left.map((snapshot) => snapshot.name);
     });
   }
 
-  run(name: string, force: boolean, work: Performance, isScheduled = false): Promise<RunResult> {
+  run(name: string, force: boolean, work: AbortableWork, isScheduled = false): Promise<RunResult> {
     const { site, definitions } = this;
-    return this.#own(name, work, false, async () => {
+    return this.#exclusively(name, work, false, async () => {
       const backup = await definitions.get(name);
       let isOpen = false;
       try {
         if (backup.lastState === undefined) await this.#create(backup, undefined, work);
         const result = await this.#withDestinationOf(backup, work, async (destination) => {
           isOpen = true;
-          return new BackupRun(site, definitions, await definitions.get(name), destination, {
-            ...work,
-            force,
-            isScheduled,
-          }).run();
+          const current = await definitions.get(name);
+          const run = new BackupRun(site, definitions, current, destination, { ...work, force, isScheduled });
+          return run.run();
         });
         this.#retries.delete(name);
         site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
@@ -421,18 +428,13 @@ export class BackupService implements CopiesReporter {
     const at = this.site.clock.now().seconds;
     const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
     const isGone = !isOpen && !isUnplugged && REPOSITORY_IS_GONE.includes(code) && backup.lastState !== undefined;
-    const fields = {
-      lastFailure: {
-        at,
-        code,
-        message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX),
-      },
+    const fullMessage = isCheck ? `the check has failed: ${message}` : message;
+    const failure = {
+      lastFailure: { at, code, message: fullMessage.slice(0, MESSAGE_CHARACTERS_MAX) },
       checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),
-      ...(isGone && {
-        lastGood: undefined,
-        damage: { at, newest: true, files: null, points: [], unrepaired_objects: 0 },
-      }),
     };
+    const totalLoss = { at, newest: true, files: null, points: [], unrepaired_objects: 0 };
+    const fields = isGone ? { ...failure, lastGood: undefined, damage: totalLoss } : failure;
     await this.definitions.update(backup.name, fields).catch(ignoreFailure);
   }
 
@@ -443,8 +445,8 @@ export class BackupService implements CopiesReporter {
     );
   }
 
-  check(name: string, how: Parameters<Verification['onRequest']>[0], work: Performance): Promise<CheckResult> {
-    return this.#own(name, work, false, async () => {
+  check(name: string, how: Parameters<Verification['onRequest']>[0], work: AbortableWork): Promise<CheckResult> {
+    return this.#exclusively(name, work, false, async () => {
       const backup = await this.definitions.get(name);
       let isOpen = false;
       return this.#withDestinationOf(backup, work, async (destination) => {
@@ -462,8 +464,8 @@ export class BackupService implements CopiesReporter {
   }
 
   /** Removes points from a backup's repository. The last copy and the last good one stay. */
-  forget(name: string, named: readonly string[] | 'damaged', work: Performance): Promise<Delivered> {
-    return this.#own(name, work, false, async () => {
+  forget(name: string, named: readonly string[] | 'damaged', work: AbortableWork): Promise<Delivered> {
+    return this.#exclusively(name, work, false, async () => {
       const backup = await this.definitions.get(name);
       return this.#withDestinationOf(backup, work, async (destination) => {
         if (destination.forget === undefined) {
@@ -472,6 +474,7 @@ export class BackupService implements CopiesReporter {
         if (this.site.pool.namespace.gate.undecided) {
           refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
         }
+
         const verification = this.#verification(backup, destination);
         // What was missing at the last check may be back.
         const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
@@ -482,15 +485,16 @@ export class BackupService implements CopiesReporter {
             '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
           );
         }
+
         const { lastState, goodState } = verification.backup;
-        const kept = (await destination.points())
-          .filter(({ state }) => state === lastState || state === goodState)
-          .map(({ point }) => point);
+        const all = await destination.points();
+        const kept = all.filter(({ state }) => state === lastState || state === goodState).map(({ point }) => point);
         const points =
           named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
         if (points.some((point) => kept.includes(point))) {
           refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
         }
+
         const result = await destination.forget(points);
         await verification.afterExpiry();
         return result;
@@ -502,7 +506,8 @@ export class BackupService implements CopiesReporter {
   async round(): Promise<void> {
     const { clock } = this.site;
     const busy = new Set(this.#owners.keys());
-    const due = (await this.#readable()).filter((backup) => isDue(backup, clock.now().seconds));
+    const backups = await this.#readable();
+    const due = backups.filter((backup) => isDue(backup, clock.now().seconds));
     const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
       const mustWait =

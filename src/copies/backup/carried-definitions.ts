@@ -122,9 +122,8 @@ export async function exportDefinitions(
     ]),
     classes: metadataStore.classes
       .all()
-      .flatMap(({ number, name, k, m, compressionLevel, group }) =>
-        number === 0 ? [] : { name, k, m, compressionLevel, group },
-      ),
+      .filter(({ number }) => number !== 0)
+      .map(({ name, k, m, compressionLevel, group }) => ({ name, k, m, compressionLevel, group })),
     targets: outbox
       .targets()
       .filter(({ name, kind }) => kind !== 's3' && (path.length === 0 || named.has(name)))
@@ -145,15 +144,10 @@ export async function definitionsFor(
   notes: Set<string>,
 ): Promise<Buffer | undefined> {
   try {
-    return Buffer.from(
-      await exportDefinitions(
-        site,
-        snapshot,
-        path,
-        accounts || target.key?.master !== undefined,
-        snapshots.find(({ id }) => id === snapshot.id)?.owned,
-      ),
-    );
+    const withSecrets = accounts || target.key?.master !== undefined;
+    const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
+    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned);
+    return Buffer.from(json);
   } catch (thrown) {
     notes.add(leftOut(thrown));
     return undefined;
@@ -164,7 +158,8 @@ const leftOut = (thrown: unknown): string =>
   `The quotas, storage classes and notification rules were left out, because ${asOperatingError(thrown).message}.`;
 
 async function keyOfState(site: Site, snapshot: Snapshot, path: readonly string[]): Promise<Buffer> {
-  return receivedKey((await rowAt(stateAt(site, snapshot), stored(path)))?.ino ?? 0, snapshot.id);
+  const directory = await rowAt(stateAt(site, snapshot), stored(path));
+  return receivedKey(directory?.ino ?? 0, snapshot.id);
 }
 
 /** Adds a sender's definitions to the row of a received state, which ends with its snapshot. Returns notes. */
@@ -198,6 +193,7 @@ export async function keptDefinitions(
 ): Promise<string | undefined> {
   const key = await keyOfState(site, snapshot, path);
   const value = await site.pool.index.get(key);
-  const carried = parseDefinitions(value && decodeReceived({ key, value }).definitions);
-  return carried && encode(site, carried, 'open', withSecrets);
+  if (value === undefined) return undefined;
+  const carried = parseDefinitions(decodeReceived({ key, value }).definitions);
+  return carried === undefined ? undefined : encode(site, carried, 'open', withSecrets);
 }

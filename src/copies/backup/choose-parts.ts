@@ -71,14 +71,15 @@ async function sourceOf(open: OpenPart, partition: number, point: PointReport): 
     refuse(
       'EBADMSG',
       `point ${point.point} of partition ${partition} has no readable record of its buckets`,
-      `Choose an earlier time with --at, or restore each partition from its own address, which ends in /partition-${partition}.`,
+      'Choose an earlier time with --at, or restore each partition from its own address, ' +
+        `which ends in /partition-${partition}.`,
     );
   }
   return { partition, point, carried, record: carried.cluster };
 }
 
 /** Returns the point of a partition that goes with `anchor`, or undefined if the same cluster has made none. */
-async function matching(
+async function matchingSource(
   open: OpenPart,
   partition: number,
   { at = Infinity, point }: PointChoice,
@@ -87,19 +88,17 @@ async function matching(
   if (partition === anchor.partition) return anchor;
   const distance = (each: PointReport): number => Math.abs(each.at - anchor.point.at);
   // A run reaches the partitions in their order, which decides between two points that are equally near.
-  const points = (await pointsOfPart(open, partition)).filter((each) => each.at <= at);
+  const all = await pointsOfPart(open, partition);
+  const points = all.filter((each) => each.at <= at);
   const tried = new Set<PointReport['pool']>();
-  for (const nearest of (partition > anchor.partition ? points.toReversed() : points).sort(
-    (a, b) => distance(a) - distance(b),
-  )) {
+  const inRunOrder = partition > anchor.partition ? points.toReversed() : points;
+  const byDistance = inRunOrder.sort((a, b) => distance(a) - distance(b));
+  for (const nearest of byDistance) {
     if (tried.has(nearest.pool)) continue;
     tried.add(nearest.pool);
     const choice = point === undefined ? { at, source: nearest.pool ?? undefined } : { point: nearest.point };
-    const source = await sourceOf(
-      open,
-      partition,
-      await withPart(open, partition, (destination) => choosePoint(destination, choice)),
-    );
+    const chosen = await withPart(open, partition, (destination) => choosePoint(destination, choice));
+    const source = await sourceOf(open, partition, chosen);
     if (source.record.id === anchor.record.id) return source;
   }
   return undefined;
@@ -111,14 +110,15 @@ const newestFirst = (a: Source, b: Source): number => b.point.at - a.point.at;
 class Shares {
   readonly all = new Map<string, Share[]>();
 
-  open(bucket: string): KeySpan[] {
+  /** Returns the keys of a bucket that no point supplies yet. */
+  gaps(bucket: string): KeySpan[] {
     return otherSpans(this.all.get(bucket)?.flatMap(({ spans }) => spans) ?? []);
   }
 
   /** Gives a point the keys that no earlier call has assigned. */
   take(source: Source, isWanted: (bucket: string) => boolean): Share[] {
     return source.record.buckets.flatMap(({ name: bucket, path, spans: owned = [ALL_KEYS] }) => {
-      const share = { bucket, source, path, spans: isWanted(bucket) ? commonSpans(owned, this.open(bucket)) : [] };
+      const share = { bucket, source, path, spans: isWanted(bucket) ? commonSpans(owned, this.gaps(bucket)) : [] };
       if (share.spans.length === 0) return [];
       this.all.set(bucket, [...(this.all.get(bucket) ?? []), share]);
       return share;
@@ -137,38 +137,28 @@ async function earlierPoints(
   const since = Math.min(...newest.map(({ point }) => point.at));
   const found = [];
   for (const { partition, point: last } of newest) {
-    const own = (await pointsOfPart(open, partition)).filter(({ pool }) => pool === last.pool);
-    const before = own.slice(
-      0,
-      Math.max(
-        0,
-        own.findIndex(({ point }) => point === last.point),
-      ),
-    );
-    const from = Math.max(
-      0,
-      before.findLastIndex(({ at }) => at < since),
-    );
-    found.push(
-      ...before
-        .slice(from)
-        .map((point) => ({ partition, point }))
-        .reverse(),
-    );
+    const all = await pointsOfPart(open, partition);
+    const own = all.filter(({ pool }) => pool === last.pool);
+    const lastIndex = own.findIndex(({ point }) => point === last.point);
+    const before = own.slice(0, Math.max(0, lastIndex));
+    const firstIndex = before.findLastIndex(({ at }) => at < since);
+    const candidates = before.slice(Math.max(0, firstIndex));
+    for (const point of candidates.reverse()) found.push({ partition, point });
   }
   return found.sort((a, b) => b.point.at - a.point.at);
 }
 
 /** @param own the partition to whose points `choice` refers */
 export async function chooseParts(open: OpenPart, own: number, choice: PointChoice): Promise<Parts> {
-  const first = await sourceOf(open, own, await withPart(open, own, (destination) => choosePoint(destination, choice)));
+  const chosen = await withPart(open, own, (destination) => choosePoint(destination, choice));
+  const first = await sourceOf(open, own, chosen);
   const newest = new Array<Source>();
   const notes = new Array<string>();
   const lacking = new Array<string>();
   const shares = new Shares();
   const absent: number[] = [];
   for (let partition = 0; partition < PARTITIONS_MAX; partition++) {
-    const source = await matching(open, partition, choice, first);
+    const source = await matchingSource(open, partition, choice, first);
     if (source !== undefined) {
       newest.push(source);
     } else if (partition === 0) {
@@ -183,29 +173,37 @@ export async function chooseParts(open: OpenPart, own: number, choice: PointChoi
       break;
     }
   }
+
   lacking.push(...absent.map((partition) => `(partition ${partition}, which has no point in time)`));
   const byTime = newest.toSorted(newestFirst);
   for (const source of byTime) shares.take(source, () => true);
-  const [latest = first, oldest = first] = [byTime[0], byTime.at(-1)];
+  const latest = byTime[0] ?? first;
+  const oldest = byTime.at(-1) ?? first;
   if (latest.point.at - oldest.point.at > POINTS_APART_SECONDS) {
     notes.push(
-      `Partition ${oldest.partition} has the state of ${formatMoment(oldest.point.at * 1000)}, and partition ${latest.partition} that of ${formatMoment(latest.point.at * 1000)}.`,
+      `Partition ${oldest.partition} has the state of ${formatMoment(oldest.point.at * 1000)}, ` +
+        `and partition ${latest.partition} that of ${formatMoment(latest.point.at * 1000)}.`,
     );
   }
+
   const wanted = new Set([...shares.all.keys(), ...namesOf(latest)]);
-  const incomplete = (): string[] => [...wanted].filter((bucket) => shares.open(bucket).length > 0);
-  for (const { partition, point } of incomplete().length === 0 ? [] : await earlierPoints(open, newest)) {
+  const incomplete = (): string[] => [...wanted].filter((bucket) => shares.gaps(bucket).length > 0);
+  const earlier = incomplete().length === 0 ? [] : await earlierPoints(open, newest);
+  for (const { partition, point } of earlier) {
     if (incomplete().length === 0) break;
-    for (const { bucket, spans } of shares.take(await sourceOf(open, partition, point), (name) => wanted.has(name))) {
-      notes.push(
-        `The bucket "${bucket}" moved during the backup, so ${spans.map(spanText).join(' and ')} have the state of ${formatMoment(point.at * 1000)}.`,
-      );
+    const source = await sourceOf(open, partition, point);
+    const taken = shares.take(source, (name) => wanted.has(name));
+    for (const { bucket, spans } of taken) {
+      const keys = spans.map(spanText).join(' and ');
+      const moment = formatMoment(point.at * 1000);
+      notes.push(`The bucket "${bucket}" moved during the backup, so ${keys} have the state of ${moment}.`);
     }
   }
+
   const known = new Set(namesOf(oldest));
   for (const bucket of incomplete()) {
     if (shares.all.has(bucket) || known.has(bucket)) {
-      lacking.push(...shares.open(bucket).map((gap) => `(${spanText(gap)} of the bucket "${bucket}")`));
+      lacking.push(...shares.gaps(bucket).map((gap) => `(${spanText(gap)} of the bucket "${bucket}")`));
     } else {
       notes.push(`The bucket "${bucket}" is left out, because it is newer than the point of its partition.`);
     }

@@ -30,11 +30,11 @@ export const shortId = (pool: string): string => pool.slice(0, ID_DIGITS);
 function ofOnePool(all: readonly PointReport[], source = ''): PointReport[] {
   const points = all.filter(({ pool }) => pool?.startsWith(source.toLowerCase()) ?? true);
   if (new Set(points.map(({ pool }) => pool)).size === 1) return points;
-  const choices = [...new Map(all.map((each) => [each.pool, each])).values()]
-    .slice(-POOLS_SHOWN)
-    .map(({ pool, at, files, bytes }) => {
-      return `--source ${shortId(pool ?? '')} (${plural(files ?? 0, 'file')}, ${formatBytes(bytes ?? 0)} on ${formatMoment(at * 1000)})`;
-    });
+  const newestByPool = new Map(all.map((each) => [each.pool, each]));
+  const choices = [...newestByPool.values()].slice(-POOLS_SHOWN).map(({ pool, at, files, bytes }) => {
+    const size = `${plural(files ?? 0, 'file')}, ${formatBytes(bytes ?? 0)}`;
+    return `--source ${shortId(pool ?? '')} (${size} on ${formatMoment(at * 1000)})`;
+  });
   const what = points.length === 0 ? `only points of other pools than ${shortId(source)}` : 'points of several pools';
   return refuse('EINVAL', `the backup has ${what}`, `Choose with ${choices.join(' or ')}.`);
 }
@@ -43,7 +43,8 @@ export async function choosePoint(
   destination: Destination,
   { at = Infinity, point, source, lastState }: PointChoice,
 ): Promise<PointReport> {
-  const [all, unreadable = []] = [await destination.points(), await destination.unreadablePoints?.()];
+  const all = await destination.points();
+  const unreadable = (await destination.unreadablePoints?.()) ?? [];
   if (unreadable.some((each) => each === point || all.length === 0)) {
     refuse(
       'EBADMSG',
@@ -51,12 +52,14 @@ export async function choosePoint(
       LIST_HINT,
     );
   }
+
   if (all.length === 0) refuse('ENOENT', 'the backup has no point in time', 'Check the address.');
   if (point !== undefined) {
     return (
       all.find((each) => each.point === point) ?? refuse('ENOENT', `the backup has no point "${point}"`, LIST_HINT)
     );
   }
+
   const points = ofOnePool(all, source);
   const oldest = formatMoment((points[0]?.at ?? 0) * 1000);
   const chosen =
@@ -66,13 +69,15 @@ export async function choosePoint(
       `the backup has no point before ${formatMoment(at * 1000)}: its oldest is of ${oldest}`,
       LIST_HINT,
     );
-  if (at !== Infinity && points.slice(0, points.indexOf(chosen)).some((each) => each.at > chosen.at + DAY_SECONDS)) {
+  const earlier = points.slice(0, points.indexOf(chosen));
+  if (at !== Infinity && earlier.some((each) => each.at > chosen.at + DAY_SECONDS)) {
     refuse(
       'EINVAL',
       'the dates of the points are out of order, because a clock was wrong',
       `Choose one with --point. ${LIST_HINT}`,
     );
   }
+
   const next = Number(points[points.indexOf(chosen) + 1]?.point ?? Infinity);
   const lacksLast =
     at === Infinity &&

@@ -88,6 +88,8 @@ const backupSchema = v.looseObject({
 });
 export type Backup = Infer<typeof backupSchema>;
 
+const nameInKey = (key: Buffer): string => parseSettingKey(key).slice(BACKUP_PREFIX.length);
+
 function parse(name: string, value: Uint8Array): Backup {
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), backupSchema), decodeSetting(value));
   if (!parsed.success) throw new DecodeError(`the definition of the backup "${name}" cannot be read`);
@@ -97,10 +99,10 @@ function parse(name: string, value: Uint8Array): Backup {
 function decode(name: string, value: Uint8Array, secrets: StoredSecrets): Backup {
   const stored = parse(name, value);
   const { sealed, ...target } = stored.target;
+  if (sealed === undefined) return stored;
   try {
-    return sealed === undefined
-      ? stored
-      : { ...stored, target: { ...target, ...v.parse(secretsSchema, secrets.open(sealed)) } };
+    const opened = v.parse(secretsSchema, secrets.open(sealed));
+    return { ...stored, target: { ...target, ...opened } };
   } catch (error) {
     if (isErrno(error, 'ENOKEY')) return stored;
     throw error;
@@ -124,8 +126,9 @@ export function noSuchBackup(name: string): never {
 
 /** Returns what the move of a bucket must know of each backup. @throws DecodeError */
 export async function backupScopes(index: Pick<IndexStore, 'scan'>): Promise<BackupScope[]> {
-  return (await index.scan(backupRange(BACKUPS_MAX))).map(({ key, value }) => {
-    const { name, path, everySeconds, target } = parse(parseSettingKey(key).slice(BACKUP_PREFIX.length), value);
+  const rows = await index.scan(backupRange(BACKUPS_MAX));
+  return rows.map(({ key, value }) => {
+    const { name, path, everySeconds, target } = parse(nameInKey(key), value);
     return { name, path, isScheduled: everySeconds !== undefined, hasReplica: isSshAddress(target.address) };
   });
 }
@@ -140,15 +143,14 @@ export class Definitions {
   ) {}
 
   async names(): Promise<string[]> {
-    return (await this.index.scan(backupRange(BACKUPS_MAX))).map(({ key }) =>
-      parseSettingKey(key).slice(BACKUP_PREFIX.length),
-    );
+    const rows = await this.index.scan(backupRange(BACKUPS_MAX));
+    return rows.map(({ key }) => nameInKey(key));
   }
 
   /** @throws DecodeError */
   async all(): Promise<Backup[]> {
     const rows = await this.index.scan(backupRange(BACKUPS_MAX));
-    return rows.map(({ key, value }) => this.#decode(parseSettingKey(key).slice(BACKUP_PREFIX.length), value));
+    return rows.map(({ key, value }) => this.#decode(nameInKey(key), value));
   }
 
   #decode(name: string, value: Buffer): Backup {
@@ -158,15 +160,16 @@ export class Definitions {
   /** @throws OperatingError ENOENT, DecodeError */
   async get(name: string): Promise<Backup> {
     checkBackupName(name);
-    return this.#decode(name, (await this.index.get(backupKey(name))) ?? noSuchBackup(name));
+    const value = (await this.index.get(backupKey(name))) ?? noSuchBackup(name);
+    return this.#decode(name, value);
   }
 
   /** Like every change, it resolves when it is durable. */
   async put(backup: Backup): Promise<void> {
     const { key, credentials } = backup.target;
     const hasSecrets = key?.master !== undefined || credentials !== undefined;
-    const destination =
-      (hasSecrets ? sealedDestination(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
+    const sealed = hasSecrets ? sealedDestination(backup.target, await this.secrets.sealer()) : undefined;
+    const destination = sealed ?? backup.target;
     await this.index.transact((tx) =>
       tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target: destination }))),
     );
@@ -180,7 +183,10 @@ export class Definitions {
    */
   async update(name: string, fields: Partial<Backup> & { readonly target?: never }): Promise<void> {
     const all = { ...this.#unsaved.get(name), ...fields };
-    if (!this.index.writable) return void this.#unsaved.set(name, all);
+    if (!this.index.writable) {
+      this.#unsaved.set(name, all);
+      return;
+    }
     await this.index.transact(async (tx) => {
       const stored = parse(name, (await tx.get(backupKey(name))) ?? noSuchBackup(name));
       tx.put(backupKey(name), encodeSetting(JSON.stringify({ ...stored, ...all })));

@@ -54,9 +54,9 @@ class Plan {
 
   #homeOf(bucket: string): Path {
     const first = must(this.#sharesOf(bucket)[0], 'the bucket has a share');
-    return this.#goesToTop(first)
-      ? [bucket]
-      : [...(first.source.partition === 0 ? [] : [asideName(first.source.partition)]), ...first.path];
+    if (this.#goesToTop(first)) return [bucket];
+    const { partition } = first.source;
+    return partition === 0 ? first.path : [asideName(partition), ...first.path];
   }
 
   /** Returns the place in the joined tree of a path in a point. */
@@ -79,6 +79,7 @@ class Plan {
       }
     };
     if ((await failure(path)) !== undefined) return undefined;
+    // Any name below a file gives ENOTDIR.
     return (await failure([...path, '-'])) === 'ENOTDIR' ? 'file' : 'directory';
   }
 
@@ -99,7 +100,8 @@ class Plan {
       if (!beginsWith(own, path) || (share !== undefined && isWhole(share) && !goesToTop)) return [];
       return { name, path: own.slice(path.length), share, goesToTop };
     });
-    return { source, path, buckets, ...(isAll && source.partition > 0 && { name: asideName(source.partition) }) };
+    if (isAll && source.partition > 0) return { source, path, buckets, name: asideName(source.partition) };
+    return { source, path, buckets };
   }
 
   #alone(share: Share): Fetch {
@@ -116,9 +118,10 @@ class Plan {
       const top = { share, prefix: '', isEscaped: false };
       const kind = await this.kindAt(source, path);
       if (kind === 'directory') fetches.push({ source, path, buckets: [], inside: rest.reduce(descend, top) });
-      if (kind === 'file' && supplies(share, keyIn(rest.slice(0, -1).reduce(descend, top), rest.at(-1) ?? ''))) {
-        files.push({ source, path, buckets: [] });
-      }
+      if (kind !== 'file') continue;
+      const parent = rest.slice(0, -1).reduce(descend, top);
+      const key = keyIn(parent, rest.at(-1) ?? '');
+      if (supplies(share, key)) files.push({ source, path, buckets: [] });
     }
     return fetches.length > 0 ? fetches : files;
   }
@@ -127,29 +130,21 @@ class Plan {
     const { newest, shares } = this.parts;
     const names = [...shares.keys()];
     if (path.length === 0) {
-      return [
-        ...newest.map((source) => this.#base(source, [], true)),
-        ...[...shares.values()].flat().flatMap((share) => (this.#isNewest(share) ? [] : this.#alone(share))),
-      ];
+      const wholePoints = newest.map((source) => this.#base(source, [], true));
+      const olderShares = [...shares.values()].flat().filter((share) => !this.#isNewest(share));
+      return [...wholePoints, ...olderShares.map((share) => this.#alone(share))];
     }
+
     const around = names.find((name) => beginsWith(path, this.#homeOf(name)));
     if (around !== undefined) return this.#inBucket(around, path.slice(this.#homeOf(around).length));
     const aside = newest.find(({ partition }) => partition > 0 && path[0] === asideName(partition));
-    const base = this.#base(
-      aside ?? must(newest[0], 'partition 0 has a point'),
-      path.slice(aside === undefined ? 0 : 1),
-      false,
-    );
+    const source = aside ?? must(newest[0], 'partition 0 has a point');
+    const pathInPoint = aside === undefined ? path : path.slice(1);
+    const base = this.#base(source, pathInPoint, false);
     const within = new Set(names.filter((name) => beginsWith(this.#homeOf(name), path)));
     const buckets = base.buckets.map((each) => (within.has(each.name) ? each : { ...each, share: undefined }));
-    return [
-      { ...base, buckets },
-      ...[...within].flatMap((name) =>
-        this.#sharesOf(name)
-          .slice(1)
-          .map((share) => this.#alone(share)),
-      ),
-    ];
+    const furtherShares = [...within].flatMap((name) => this.#sharesOf(name).slice(1));
+    return [{ ...base, buckets }, ...furtherShares.map((share) => this.#alone(share))];
   }
 
   /** Returns those of partition 0, with the quotas and rules of all partitions. */
@@ -170,14 +165,13 @@ class Plan {
     };
     const quotas = moved((each) => each.carried.settings.quotas.map(([path, ...limits]) => [path, limits] as const));
     const rules = moved((each) => each.carried.settings.rules.map((rule) => [rule.path, rule] as const));
+    // The lowest partition decides what a class means.
+    const classes = newest.toReversed().flatMap((each) => each.carried.classes);
+    const classesByName = new Map(classes.map((each) => [each.name, each]));
     return {
       ...carried,
       cluster: undefined,
-      classes: [
-        ...new Map(
-          newest.toReversed().flatMap((each) => each.carried.classes.map((one) => [one.name, one] as const)),
-        ).values(),
-      ],
+      classes: [...classesByName.values()],
       settings: {
         ...carried.settings,
         quotas: quotas.map(([path, limits]) => [path, ...limits]),
@@ -191,7 +185,8 @@ class Plan {
 function lacking(resumption: Resumption, change: Change): Change[] {
   if (!isContent(change)) return resumption.needs(change) ? [change] : [];
   const skipped = Math.max(0, resumption.contentOffset - change.offset);
-  if (skipped === 0 || skipped >= change.bytes) return skipped === 0 ? [change] : [];
+  if (skipped === 0) return [change];
+  if (skipped >= change.bytes) return [];
   const rest = { offset: change.offset + skipped, bytes: change.bytes - skipped };
   if (change.kind === 'data') return [{ ...change, ...rest, data: change.data.subarray(skipped) }];
   return [change.kind === 'share' ? { ...change, ...rest, from: change.from + skipped } : { ...change, ...rest }];
@@ -225,9 +220,8 @@ class JoinedOutgoing implements Outgoing {
     mayShare = false,
   ): AsyncGenerator<readonly Change[], void, undefined> {
     const { plan, fetches } = this;
-    const names = new Set(
-      fetches.flatMap(({ buckets }) => buckets.flatMap(({ name, goesToTop }) => (goesToTop ? name : []))),
-    );
+    const topBuckets = fetches.flatMap(({ buckets }) => buckets).filter(({ goesToTop }) => goesToTop);
+    const names = new Set(topBuckets.map(({ name }) => name));
     const contested = (name: string): boolean =>
       names.has(name) || names.has(name.replace(/\.\d+$/, '')) || name.startsWith('partition-');
     const tree = new JoinedTree(
@@ -246,7 +240,8 @@ class JoinedOutgoing implements Outgoing {
           piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
         tree.begin(piece);
         for await (const changes of outgoing.changes(undefined, false, mayShare && keepsAll)) {
-          yield (await tree.rewrite(changes)).flatMap((change) => lacking(resumption, change));
+          const rewritten = await tree.rewrite(changes);
+          yield rewritten.flatMap((change) => lacking(resumption, change));
         }
         if (outgoing.missing !== undefined) this.#missing.push(outgoing.missing);
       } finally {
@@ -292,7 +287,8 @@ export async function joinedDownload(
     // Over ssh the accounts follow the changes.
     const changes = download.outgoing.changes();
     if (withAccounts && (await download.accounts()) === undefined && download.damaged === undefined) {
-      while ((await changes.next()).done !== true);
+      let next = await changes.next();
+      while (next.done !== true) next = await changes.next();
     }
     return {
       accounts: await download.accounts(),
@@ -300,10 +296,10 @@ export async function joinedDownload(
       source: download.outgoing.transfer.source,
     };
   });
-  const id = checksum(
-    Buffer.from(JSON.stringify(fetches.map((each) => [each.source.point.state, each.path]))),
-  ).toString('hex');
+  const identity = JSON.stringify(fetches.map((each) => [each.source.point.state, each.path]));
+  const id = checksum(Buffer.from(identity)).toString('hex');
   assert(isUuid(id), 'a digest is hexadecimal');
+
   const transfer = { source, path: shown(path.map(toText)), target: { ...outgoing.transfer.target, id } };
   return {
     outgoing: new JoinedOutgoing(transfer, open, plan, fetches, notes),

@@ -155,7 +155,8 @@ export class JoinedTree {
       } else if (change.kind === 'share' && this.#following === 'out') {
         this.#out.push({ ...change, node: this.#idOf(change.node) });
       } else {
-        (this.#following === 'out' ? this.#out : this.#following)?.push(change);
+        const target = this.#following === 'out' ? this.#out : this.#following;
+        target?.push(change);
       }
     }
     return this.#out;
@@ -206,6 +207,7 @@ export class JoinedTree {
       }
       return this.#outside(node, topName === undefined ? undefined : this.#root, topName ?? '', []);
     }
+
     const parent = this.#directories.get(place.parent);
     if (parent === undefined) return this.#pass(node);
     if (!('share' in parent.place)) return this.#outside(node, parent, place.name, [...parent.place, place.name]);
@@ -240,10 +242,12 @@ export class JoinedTree {
         place: { share: bucket.share, prefix: '', isEscaped: false },
       });
     }
+
     if (parent !== undefined && bucket !== undefined) return this.#drop(node.id);
     if (parent !== undefined && path.length > 0 && onTheWay.length === 0) {
       return this.#pass(node, this.#freePlace(parent, name));
     }
+
     const directory = {
       merged: parent === undefined ? this.#top : newMerged(),
       parent,
@@ -279,7 +283,9 @@ export class JoinedTree {
     directory.waiting.push({ ...node, id: this.#idOf(node.id) });
     const isNew = directory.merged.id === undefined;
     if (stays) this.#keep(directory);
-    this.#following = !isNew ? undefined : stays ? 'out' : directory.waiting;
+    if (!isNew) this.#following = undefined;
+    else if (stays) this.#following = 'out';
+    else this.#following = directory.waiting;
   }
 
   /** @param place the default is the one that the change has, in a directory that is kept whole */
@@ -287,16 +293,18 @@ export class JoinedTree {
     const id = 'id' in change ? change.id : 0;
     if (place === change.place && place.kind !== 'top') {
       const parent = place.kind === 'name' ? place.parent : place.bucket;
-      if (this.#dropped.has(parent)) return change.kind === 'node' ? this.#drop(id) : undefined;
+      if (this.#dropped.has(parent)) {
+        if (change.kind === 'node') this.#drop(id);
+        return;
+      }
       place =
         place.kind === 'name' ? { ...place, parent: this.#idOf(parent) } : { ...place, bucket: this.#idOf(parent) };
     }
     if (change.kind === 'link' && this.#dropped.has(id)) {
-      return this.missing.add(
-        place.kind === 'version'
-          ? { path: [], version: { key: place.key, id: place.version } }
-          : { path: ['…', place.kind === 'name' ? place.name : ''] },
-      );
+      if (place.kind === 'version') {
+        return this.missing.add({ path: [], version: { key: place.key, id: place.version } });
+      }
+      return this.missing.add({ path: ['…', place.kind === 'name' ? place.name : ''] });
     }
     this.#out.push({ ...change, ...('id' in change && { id: this.#idOf(id) }), place } as Change);
     this.#following = 'out';
@@ -304,19 +312,22 @@ export class JoinedTree {
 
   async #entry(change: Extract<Change, { kind: 'node' | 'link' | 'marker' }>): Promise<void> {
     const { place } = change;
-    const parent =
-      place.kind === 'top' ? undefined : this.#directories.get(place.kind === 'name' ? place.parent : place.bucket);
-    if (parent === undefined || place.kind === 'top') return this.#pass(change);
+    if (place.kind === 'top') return this.#pass(change);
+    const parent = this.#directories.get(place.kind === 'name' ? place.parent : place.bucket);
+    if (parent === undefined) return this.#pass(change);
+
     const within = 'share' in parent.place ? parent.place : undefined;
     const key = place.kind === 'version' ? place.key : within && keyIn(within, place.name);
     if (within !== undefined && key !== undefined && !supplies(within.share, key)) {
-      return change.kind === 'node' ? this.#drop(change.id) : undefined;
+      if (change.kind === 'node') this.#drop(change.id);
+      return;
     }
     if (place.kind === 'version') return this.#pass(change, { ...place, bucket: this.#keep(parent) });
+
     const mayCollide =
       within?.isEscaped === false && !within.share.spans.some((span) => covers(span, keysBelow(`${key}/`)));
-    const yields = mayCollide && key !== undefined && (await this.isDirectoryElsewhere(within.share, key));
-    this.#pass(change, yields ? this.#escapedPlace(parent.top ?? parent, key) : this.#freePlace(parent, place.name));
+    const collides = mayCollide && key !== undefined && (await this.isDirectoryElsewhere(within.share, key));
+    this.#pass(change, collides ? this.#escapedPlace(parent.top ?? parent, key) : this.#freePlace(parent, place.name));
   }
 
   /** A pool keeps a key in `.s3-keys` if a directory has its path. */
@@ -328,7 +339,8 @@ export class JoinedTree {
       merged = below(merged, name);
       if (merged.id === undefined && top.merged.attributes !== undefined) {
         const attributes = withoutObject(top.merged.attributes);
-        merged.id = ++this.#madeIds;
+        this.#madeIds++;
+        merged.id = this.#madeIds;
         this.#out.push({
           kind: 'node',
           id: merged.id,

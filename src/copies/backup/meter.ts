@@ -28,7 +28,9 @@ export class Meter implements Gauge {
   }
 
   /** Shows why the transfer waits, until it moves again. */
-  readonly onRetry = ({ message }: OperatingError): void => void (this.#retrying = message);
+  readonly onRetry = ({ message }: OperatingError): void => {
+    this.#retrying = message;
+  };
 
   begin(step: Step): void {
     this.#retrying = null;

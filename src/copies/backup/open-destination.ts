@@ -96,9 +96,12 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
 /** The caller must close the destination. */
 export async function openDestination(access: DestinationAccess, options: DestinationOptions): Promise<Destination> {
   refuseSealed(access);
-  return isSshAddress(access.address)
-    ? (await import('./ssh-destination.js')).connectOverSsh(access.address, options)
-    : (await import('./repository-destination.js')).RepositoryDestination.open(access, options);
+  if (isSshAddress(access.address)) {
+    const { connectOverSsh } = await import('./ssh-destination.js');
+    return connectOverSsh(access.address, options);
+  }
+  const { RepositoryDestination } = await import('./repository-destination.js');
+  return RepositoryDestination.open(access, options);
 }
 
 async function connected<T>(

@@ -57,10 +57,11 @@ export function watchOwnership({ pool }: Site): () => Owned {
   const before = read();
   return () =>
     [...read()].flatMap(([name, now]) => {
-      const then = before.has(name) ? before.get(name) : now && [];
-      return then === undefined && now === undefined
-        ? []
-        : { name, spans: commonSpans(then ?? [ALL_KEYS], now ?? [ALL_KEYS]) };
+      // Undefined stands for all keys. Of a new bucket that is not owned whole, no key was owned all along.
+      const isNewPart = !before.has(name) && now !== undefined;
+      const then = isNewPart ? [] : before.get(name);
+      if (then === undefined && now === undefined) return [];
+      return { name, spans: commonSpans(then ?? [ALL_KEYS], now ?? [ALL_KEYS]) };
     });
 }
 
@@ -91,9 +92,9 @@ export async function partRecordOf(
 /** Returns a sentence for each bucket at, above or below a path of which the point has only some keys. */
 export function partNotes({ partition, buckets }: PartRecord, path: readonly string[]): string[] {
   return buckets.flatMap(({ name, path: own, spans }) => {
-    if (spans === undefined || otherSpans(spans).length === 0 || own.some((each, at) => each !== (path[at] ?? each))) {
-      return [];
-    }
+    if (spans === undefined || otherSpans(spans).length === 0) return [];
+    const isElsewhere = own.some((each, at) => at < path.length && each !== path[at]);
+    if (isElsewhere) return [];
     const lacking = otherSpans(spans).map(spanText).join(' and ');
     return `The bucket "${name}" was split, and this is only the part of partition ${partition}. It lacks ${lacking}.`;
   });

@@ -52,12 +52,13 @@ export function checkResult(
 
 export function mirrorReport({ path, holds, receipt, failure }: Mirror): MirrorReport {
   const origin = holds ?? receipt?.transfer;
+  const phase = receipt?.phase === 'staging' ? 'incomplete' : 'applying';
   return {
     path: `/${toText(path.join('/'))}`,
     source: origin === undefined ? null : { pool: origin.source, path: origin.path },
     state_at: holds?.state.createdSeconds ?? null,
     received_at: holds?.receivedSeconds ?? null,
-    transfer: receipt === undefined ? null : receipt.phase === 'staging' ? 'incomplete' : 'applying',
+    transfer: receipt === undefined ? null : phase,
     failure: failure ?? null,
   };
 }

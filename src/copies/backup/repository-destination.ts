@@ -57,7 +57,8 @@ export class RepositoryDestination implements Destination {
   }
 
   async points(): Promise<PointReport[]> {
-    return (await this.repository.points()).map(({ number, state, source, bytes, addedBytes, nodes }) => {
+    const points = await this.repository.points();
+    return points.map(({ number, state, source, bytes, addedBytes, nodes }) => {
       return {
         point: String(number),
         state: state.id,
@@ -72,7 +73,8 @@ export class RepositoryDestination implements Destination {
 
   /** A repository knows files by their inode numbers, which a received state has in common with no point. */
   async standing(_states: unknown, own: readonly KeptState[]): ReturnType<Destination['standing']> {
-    const kept = new Set((await this.repository.points()).map(({ state }) => state.id));
+    const points = await this.repository.points();
+    const kept = new Set(points.map(({ state }) => state.id));
     return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
   }
 
@@ -98,23 +100,27 @@ export class RepositoryDestination implements Destination {
     const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
     const good = own.findIndex(({ state }) => state.id === goodState);
     // What the last copy lacks may be left only in a point before a whole copy, which therefore stays too.
-    const mayBeNeeded = (point: Point, at = own.indexOf(point)): boolean =>
-      at === good ||
-      (damage?.newest === true &&
-        (point.source !== transfer.source || (at > good && (point.isFull || own[at + 1]?.isFull === true))));
+    const mayBeNeeded = (point: Point): boolean => {
+      const at = own.indexOf(point);
+      if (at === good) return true;
+      if (damage?.newest !== true) return false;
+      if (point.source !== transfer.source) return true;
+      return at > good && (point.isFull || own[at + 1]?.isFull === true);
+    };
     const { expired, notes } = await this.#remove(old.filter((point) => !mayBeNeeded(point)));
     if (keep !== undefined && own.length < all.length) {
       notes.push(
-        `The repository keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
+        `The repository keeps ${plural(all.length - own.length, 'point')} of other pools. ` +
+          'Only a backup with --expire-others removes those.',
       );
     }
     return { expired, notes };
   }
 
   async download({ point }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
+    const points = await this.repository.points();
     const found =
-      (await this.repository.points()).find(({ number }) => String(number) === point) ??
-      refuse('ENOENT', 'the point has just expired');
+      points.find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
     const damaged: string[] = [];
     const leaveOut =
       (what: string) =>
@@ -158,7 +164,8 @@ export class RepositoryDestination implements Destination {
         needsWholeCopy: missing?.files.some(({ range }) => range === undefined) ?? true,
       };
     });
-    const risks = (await this.repository.risks()).map(({ isCertain: certain, message }) => ({ certain, message }));
+    const found = await this.repository.risks();
+    const risks = found.map(({ isCertain: certain, message }) => ({ certain, message }));
     return { ...checked, damaged, risks };
   }
 
@@ -171,10 +178,9 @@ export class RepositoryDestination implements Destination {
   }
 
   async forget(points: readonly string[]): Promise<Delivered> {
-    const all = [
-      ...(await this.repository.points()),
-      ...(await this.repository.unreadablePoints()).map((number) => ({ number })),
-    ];
+    const readable = await this.repository.points();
+    const unreadable = await this.repository.unreadablePoints();
+    const all = [...readable, ...unreadable.map((number) => ({ number }))];
     const find = (point: string): Expiring =>
       all.find(({ number }) => String(number) === point) ?? refuse('ENOENT', `the backup has no point "${point}"`);
     return this.#remove(points.map(find));
@@ -189,7 +195,8 @@ export class RepositoryDestination implements Destination {
     }
     if (obstacle !== undefined) {
       notes.push(
-        `No space is freed while ${obstacle}. Put it back, or remove the points that need it with "ostraka backup forget --damaged".`,
+        `No space is freed while ${obstacle}. ` +
+          'Put it back, or remove the points that need it with "ostraka backup forget --damaged".',
       );
     }
     return { expired: removedPoints, notes };

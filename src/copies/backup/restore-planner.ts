@@ -87,7 +87,8 @@ export class RestorePlanner {
     if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn && wasInBucket)) {
       refuse(
         'EINVAL',
-        `${shown(into)} is in the bucket "${bucket.name}", whose users could read the files, and whose rules could delete them`,
+        `${shown(into)} is in the bucket "${bucket.name}", whose users could read the files, ` +
+          'and whose rules could delete them',
         'Restore into a directory that is in no bucket, or give --exact.',
       );
     }
@@ -107,6 +108,7 @@ export class RestorePlanner {
     const destination = await this.#destination();
     const accounts = await download.accounts();
     this.notes.push(...(await site.importAccounts(download.outgoing.transfer.source, accounts, options.accounts)));
+
     const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
     const hasOriginals = await this.#hasOriginals();
     const isBeside = isCopy && hasOriginals && !this.#isInPlace;
@@ -115,15 +117,18 @@ export class RestorePlanner {
     if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
       this.#note("The copies count against their owners' quotas until you delete them.");
     }
+
+    const exposure = options.exact
+      ? { isExposed: false, keepers: [] }
+      : await this.#exposure(destination, hasOriginals, isBeside && original === 0);
+    const settings = isCopy ? undefined : await this.#define(strangers);
     return {
       isCopy,
       original,
       strangers,
       publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,
-      ...(options.exact
-        ? { isExposed: false, keepers: [] }
-        : await this.#exposure(destination, hasOriginals, isBeside && original === 0)),
-      settings: isCopy ? undefined : await this.#define(strangers),
+      ...exposure,
+      settings,
     };
   }
 
@@ -131,19 +136,20 @@ export class RestorePlanner {
   async #hasOriginals(): Promise<boolean> {
     const { path = [], identity = '' } = this.#carried ?? {};
     const rows = await directoriesOn(stateAt(this.site), stored(path));
+    if (this.#isOwn) return true;
     // A point without an identity may be of this tree, unless the pool holds nothing but the restore.
-    return (
-      this.#isOwn || (identity === '' ? (rows[0]?.size ?? 0) > 1 : rows.some((row) => identityOf(row) === identity))
-    );
+    if (identity === '') return (rows[0]?.size ?? 0) > 1;
+    return rows.some((row) => identityOf(row) === identity);
   }
 
   /** The top of a single file is its directory. */
   async #original(): Promise<number> {
     const live = stateAt(this.site);
     const path = stored(this.#origin);
-    return (await rowAt(live, path).catch(ignoreFailure)) === undefined
-      ? 0
-      : ((await directoriesOn(live, path)).at(-1)?.ino ?? 0);
+    const row = await rowAt(live, path).catch(ignoreFailure);
+    if (row === undefined) return 0;
+    const directories = await directoriesOn(live, path);
+    return directories.at(-1)?.ino ?? 0;
   }
 
   #strangers(sent: Buffer | undefined): Promise<string[]> {
@@ -170,22 +176,25 @@ export class RestorePlanner {
     const top = must(destination.at(-1), 'the root');
     const operator = ownUid();
     if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
+
     const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
     const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessText(live, top) : undefined;
     const present = await barriersAbove(live, stored(options.into));
-    const barriers = [
-      ...(this.#carried?.barriers ?? (this.#origin.length - options.path.length > 1 ? UNKNOWN : [])),
-      ...(download.barriers ?? (options.path.length > 0 ? UNKNOWN : [])),
-      ...(hasOriginals ? await barriersAbove(live, stored(this.#origin)) : []),
-    ].filter((barrier) => !present.includes(barrier));
+    const abovePoint = this.#carried?.barriers ?? (this.#origin.length - options.path.length > 1 ? UNKNOWN : []);
+    const withinPoint = download.barriers ?? (options.path.length > 0 ? UNKNOWN : []);
+    const aboveOriginals = hasOriginals ? await barriersAbove(live, stored(this.#origin)) : [];
+    const barriers = [...abovePoint, ...withinPoint, ...aboveOriginals].filter((barrier) => !present.includes(barrier));
     if (barriers.includes('')) {
       this.#note(
         'The backup does not say who could enter the directories above these files, so they count as private.',
       );
     }
+
     // The owner of the top may be one of those who are kept out, unless all those directories are that user's too.
-    const owners = new Set([...barriers.map(ownerOfBarrier), ...(replaced === undefined ? [] : [top.uid])]);
-    const keepers = [operator, ...(owners.size === 1 ? [...owners].filter(Number.isInteger) : [])];
+    const owners = new Set(barriers.map(ownerOfBarrier));
+    if (replaced !== undefined) owners.add(top.uid);
+    const soleOwner = owners.size === 1 ? [...owners].filter(Number.isInteger) : [];
+    const keepers = [operator, ...soleOwner];
     return { isExposed: isMoved || barriers.length > 0, keepers, replaced };
   }
 
@@ -198,6 +207,7 @@ export class RestorePlanner {
       );
       return undefined;
     }
+
     const definitions = new RestoredDefinitions(this.site, definer, carried, this.#note);
     await definitions.classes();
     await definitions.deletedUsers();

@@ -36,10 +36,8 @@ export async function restore(
   const download = await destination.download(point, options.path, options.accounts);
   const result = await receive(site, download, point.at, options, work);
   const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
-  return {
-    ...result,
-    notes: [...result.notes, ...(cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path])))],
-  };
+  const notes = cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path]));
+  return { ...result, notes: [...result.notes, ...notes] };
 }
 
 /**
@@ -57,7 +55,8 @@ export async function restoreCluster(
   const parts = await chooseParts(open, own, options);
   const notes = [...parts.notes];
   const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
-  const result = await receive(site, download, Math.min(...parts.newest.map(({ point }) => point.at)), options, work);
+  const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));
+  const result = await receive(site, download, oldestAt, options, work);
   return { ...result, notes: [...result.notes, ...notes] };
 }
 
@@ -94,7 +93,8 @@ const abortHint = (into: readonly string[]): string =>
   `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
 
 async function isInterrupted(site: Site, into: readonly string[]): Promise<boolean> {
-  return (await site.mirrors.at(stored(into)).catch(ignoreFailure))?.receipt?.phase === 'staging';
+  const mirror = await site.mirrors.at(stored(into)).catch(ignoreFailure);
+  return mirror?.receipt?.phase === 'staging';
 }
 
 async function explainRefusal(
@@ -108,10 +108,13 @@ async function explainRefusal(
     refuse(
       'ENOTEMPTY',
       `${shown(into)} has got other files since its restore was interrupted`,
-      `To continue, move them away, or repeat the command with another --into and with --exact if you need that. ${abortHint(into)}`,
+      'To continue, move them away, or repeat the command with another --into and with --exact if you need that. ' +
+        abortHint(into),
     );
   }
-  const isDone = (await site.states(into)).some(({ state }) => state.id === transfer.target.id);
+
+  const states = await site.states(into);
+  const isDone = states.some(({ state }) => state.id === transfer.target.id);
   const why = isDone ? ', because an earlier restore of this point is complete' : '';
   const perhaps = isDone
     ? ''

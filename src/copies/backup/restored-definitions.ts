@@ -53,11 +53,12 @@ export class RestoredDefinitions {
     const taken = new Set([...accounts.users(), ...accounts.deletedUsers()].map(({ name }) => name));
     for (const name of this.carried.deletedUsers.filter((each) => !taken.has(each))) {
       await accounts
-        .edit(
-          (edit) =>
-            edit.user(name) ??
-            edit.deleteUser(edit.putUser({ name, uid: 0, gid: 0, policies: [], groups: [], disabled: true }).name),
-        )
+        .edit((edit) => {
+          if (edit.user(name) !== undefined) return;
+          // Deleting a user reserves its name.
+          const user = edit.putUser({ name, uid: 0, gid: 0, policies: [], groups: [], disabled: true });
+          edit.deleteUser(user.name);
+        })
         .catch(this.#leftOut(`The reserved name "${name}"`));
     }
   }
@@ -96,6 +97,7 @@ export class RestoredDefinitions {
         );
       }
     }
+
     for (const name of named) {
       if (present.has(name)) {
         this.note(`The rules for the target "${name}" are left out, because it is another server in this pool.`);

@@ -23,7 +23,8 @@ export function parseKeep(text: string): Schedule | undefined {
     refuse(
       'EINVAL',
       `"${text}" is not a valid value for --keep`,
-      `Give counts such as hourly=24,daily=30, of up to ${SCHEDULE_COUNT_MAX} in all. The periods are ${PERIODS.join(', ')}.`,
+      `Give counts such as hourly=24,daily=30, of up to ${SCHEDULE_COUNT_MAX} in all. ` +
+        `The periods are ${PERIODS.join(', ')}.`,
     );
   const keep = { ...NO_SCHEDULE };
   const words = text
@@ -55,5 +56,7 @@ export function expiredPoints<T>(
     scheduled: true,
     heldUntilSeconds: 0,
   }));
-  return expired(keep ?? NO_SCHEDULE, dated, 0).flatMap((each) => (each === dated.at(-1) ? [] : [each.point]));
+  const newest = dated.at(-1);
+  const old = expired(keep ?? NO_SCHEDULE, dated, 0);
+  return old.filter((each) => each !== newest).map((each) => each.point);
 }

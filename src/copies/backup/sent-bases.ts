@@ -21,7 +21,8 @@ async function read(index: Pick<IndexStore, 'get'>): Promise<v.InferOutput<typeo
 
 /** Returns the ids of the snapshots. */
 export async function sentBases(index: Pick<IndexStore, 'get'>): Promise<ReadonlySet<number>> {
-  return new Set((await read(index)).flatMap(({ snapshots }) => snapshots));
+  const trees = await read(index);
+  return new Set(trees.flatMap(({ snapshots }) => snapshots));
 }
 
 /**
@@ -36,10 +37,9 @@ export async function recordSent(
   const snapshots = sent.flatMap((each) => (each?.scheduled === true ? [each.id] : []));
   if (snapshots.length === 0 && !(await read(index)).some((each) => each.tree === tree)) return;
   await index.transact(async (tx) => {
-    const trees = [
-      ...(await read(tx)).filter((each) => each.tree !== tree),
-      ...(snapshots.length > 0 ? [{ tree, snapshots }] : []),
-    ];
+    const known = await read(tx);
+    const trees = known.filter((each) => each.tree !== tree);
+    if (snapshots.length > 0) trees.push({ tree, snapshots });
     tx.put(sentBasesKey(), encodeSetting(JSON.stringify(trees.slice(-TREES_MAX))));
   });
   await index.durable();

@@ -72,13 +72,14 @@ export class ServedSession {
     );
     let failure: unknown;
     try {
-      for (let request, count = 0; (request = await this.#next()) !== undefined;) {
-        if (
-          Buffer.isBuffer(request) ||
-          (request.kind !== 'read' && request.kind !== 'check' && count++ >= REQUESTS_MAX)
-        ) {
-          unexpected();
-        }
+      let count = 0;
+      for (;;) {
+        const request = await this.#next();
+        if (request === undefined) break;
+        if (Buffer.isBuffer(request)) unexpected();
+        if (request.kind !== 'read' && request.kind !== 'check') count++;
+        if (count > REQUESTS_MAX) unexpected();
+
         failure = await this.#handle(request).catch((thrown: unknown) => {
           const error = asOperatingError(thrown);
           if (this.#isInStream) throw error;
@@ -119,7 +120,8 @@ export class ServedSession {
     if (request.kind === 'receive') return this.#answer(await this.#receive(path, request));
     if (request.kind === 'check') return this.#answer(await this.#check(path, request));
     if (request.kind === 'read') {
-      const found = await (await this.#outgoing(path, request.state, [])).readFile(request.file);
+      const outgoing = await this.#outgoing(path, request.state, []);
+      const found = await outgoing.readFile(request.file);
       return this.#answer({ found: found && { ...found, data: found.data.toString('base64') } });
     }
     if (request.kind === 'open') {
@@ -128,9 +130,11 @@ export class ServedSession {
       this.#opened = { outgoing, accounts: request.accounts ? await this.site.exportAccounts() : undefined };
       return this.#answer({ transfer: outgoing.transfer, ...(await this.#surroundings(path, request)) });
     }
+
     this.#result.downloads++;
+    const opened = this.#opened ?? unexpected();
     await writeStream(
-      { ...(this.#opened ?? unexpected()), from: request.from, takesShares: request.takesShares },
+      { ...opened, from: request.from, takesShares: request.takesShares },
       (pieces) => this.#channel.sendData(pieces),
       this.work,
     );
@@ -156,6 +160,7 @@ export class ServedSession {
         'Upgrade Ostraka on the older one.',
       );
     }
+
     if (pool !== options.pool || confinedTo.some((name, at) => path[at] !== name)) {
       refuse(
         'EPERM',
@@ -163,10 +168,12 @@ export class ServedSession {
         'Change the address, or the forced command.',
       );
     }
+
     this.#path = path;
     // In this order, a state that is being published appears in at least one of the two.
     const { holds, receipt } = (await site.mirrors.at(stored(path))) ?? {};
-    const states = (await site.states(path)).map(({ state, snapshot, isReceived }) => ({
+    const kept = await site.states(path);
+    const states = kept.map(({ state, snapshot, isReceived }) => ({
       state,
       snapshot: snapshot.name,
       isReceived,
@@ -195,20 +202,19 @@ export class ServedSession {
         'Give the address of another pool.',
       );
     }
+
     const requested = isConfined || request.keep === undefined ? undefined : parseKeep(request.keep);
     const keep = request.keepsAll === true ? undefined : (options.keep ?? requested);
     // A source must not get round this pool's counts to use up its snapshots.
-    if (
-      options.keep !== undefined &&
-      keep === undefined &&
-      site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2
-    ) {
+    const suspendsOwnCounts = options.keep !== undefined && keep === undefined;
+    if (suspendsOwnCounts && site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2) {
       refuse(
         'EMLINK',
         'the pool has too many snapshots to take a state without expiring any',
         'Accept the recovery of the source first.',
       );
     }
+
     // This comes first too, because a lower count is the way to make room in a full pool.
     let expired = await this.#expire(path, keep);
     const incoming = await site.mirrors
@@ -238,17 +244,19 @@ export class ServedSession {
       await incoming.close();
       throw thrown;
     }
+
     const received = await applyStream(reader, incoming, work);
     this.#isInStream = false;
     this.#result.received.push(received.snapshot.name);
     const notes = [...received.notes];
+    const takesSecrets = options.accounts || !isConfined;
     if (reader.accounts !== undefined) {
-      notes.push(...(await site.importAccounts(transfer.source, reader.accounts, options.accounts || !isConfined)));
+      const accountNotes = await site.importAccounts(transfer.source, reader.accounts, takesSecrets);
+      notes.push(...accountNotes);
     }
     if (request.definitions !== undefined) {
-      notes.push(
-        ...(await keepDefinitions(site, received.snapshot, path, request.definitions, options.accounts || !isConfined)),
-      );
+      const definitionNotes = await keepDefinitions(site, received.snapshot, path, request.definitions, takesSecrets);
+      notes.push(...definitionNotes);
     }
     if (request.keep !== undefined && (isConfined || options.keep !== undefined)) {
       notes.push(
@@ -263,7 +271,8 @@ export class ServedSession {
   async #explainRefusal(path: readonly string[], { base }: Transfer, thrown: unknown): Promise<never> {
     const { site, options } = this;
     const { code, message } = asOperatingError(thrown);
-    const force = `run the backup with --force${options.confinedTo === undefined ? '' : ', and with a key that has no forced command'}`;
+    const otherKey = options.confinedTo === undefined ? '' : ', and with a key that has no forced command';
+    const force = `run the backup with --force${otherKey}`;
     const isWritable = site.pool.readOnlyReason === undefined && (await site.mirrors.at(stored(path))) === undefined;
     if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id)) {
       refuse(
@@ -272,6 +281,7 @@ export class ServedSession {
         `It may have been promoted. To make it one again, ${force}.`,
       );
     }
+
     if (code !== 'ESTALE' && code !== 'EXDEV' && code !== 'ENOTEMPTY') throw thrown;
     return refuse(
       code,
@@ -285,30 +295,38 @@ export class ServedSession {
    */
   async #expire(path: readonly string[], keep: Schedule | undefined): Promise<number> {
     const { site } = this;
+    if (keep === undefined) return 0;
     // The states of a promoted directory are the operator's.
-    if (keep === undefined || (await site.mirrors.at(stored(path)))?.holds === undefined) return 0;
-    const received = (await site.states(path)).filter(({ isReceived }) => isReceived);
+    const mirror = await site.mirrors.at(stored(path));
+    if (mirror?.holds === undefined) return 0;
+    const states = await site.states(path);
+    const received = states.filter(({ isReceived }) => isReceived);
     let count = 0;
     const old = expiredPoints(keep, received, (kept) => kept.snapshot.created.seconds);
+    if (old.length === 0) return 0;
+
     // The newest complete state may hold the only copy of a file that the source has lost.
     let complete: KeptState | undefined;
-    for (const kept of old.length === 0 ? [] : received.toReversed()) {
-      if (complete === undefined && (await site.mirrors.knownMissing(stored(path), kept.snapshot)).count === 0) {
+    for (const kept of received.toReversed()) {
+      const missing = await site.mirrors.knownMissing(stored(path), kept.snapshot);
+      if (missing.count === 0) {
         complete = kept;
+        break;
       }
     }
+
     for (const kept of old) {
-      if (kept !== complete && (await site.dropSnapshot(kept.snapshot))) count++;
+      if (kept === complete) continue;
+      const isDropped = await site.dropSnapshot(kept.snapshot);
+      if (isDropped) count++;
     }
     this.#result.expired_points += count;
     return count;
   }
 
   async #state(path: readonly string[], id: Uuid): Promise<KeptState> {
-    return (
-      (await this.site.states(path)).findLast(({ state }) => state.id === id) ??
-      refuse('ENOENT', 'the point has just expired')
-    );
+    const states = await this.site.states(path);
+    return states.findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');
   }
 
   /**
@@ -317,11 +335,13 @@ export class ServedSession {
   async #surroundings(path: readonly string[], request: RequestOf<'open'>): Promise<Omit<protocol.Opened, 'transfer'>> {
     const { site, options } = this;
     const { snapshot, isReceived } = await this.#state(path, request.state);
-    const read = isReceived ? keptDefinitions : options.confinedTo === undefined ? exportDefinitions : undefined;
-    return {
-      definitions: await read?.(site, snapshot, path, request.accounts).catch(ignoreFailure),
-      barriers: await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length),
-    };
+    let definitions: string | undefined;
+    if (isReceived || options.confinedTo === undefined) {
+      const read = isReceived ? keptDefinitions : exportDefinitions;
+      definitions = await read(site, snapshot, path, request.accounts).catch(ignoreFailure);
+    }
+    const barriers = await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length);
+    return { definitions, barriers };
   }
 
   async #outgoing(
@@ -344,8 +364,8 @@ export class ServedSession {
 
   async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
     // The directory may have been replaced between the two states.
-    const outgoing: Outgoing =
-      (await this.#outgoing(path, state, [], since).catch(ignoreFailure)) ?? (await this.#outgoing(path, state, []));
+    const increment = await this.#outgoing(path, state, [], since).catch(ignoreFailure);
+    const outgoing: Outgoing = increment ?? (await this.#outgoing(path, state, []));
     const problems: string[] = [];
     let { missing } = outgoing;
     let readBytes = 0;

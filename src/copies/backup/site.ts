@@ -56,13 +56,11 @@ export class Site implements SiteOptions {
   readonly #imports = new Mutex();
 
   constructor(options: SiteOptions) {
-    ({
-      pool: this.pool,
-      clock: this.clock,
-      random: this.random,
-      log: this.log,
-      blocksPublicAccess: this.blocksPublicAccess,
-    } = options);
+    this.pool = options.pool;
+    this.clock = options.clock;
+    this.random = options.random;
+    this.log = options.log;
+    this.blocksPublicAccess = options.blocksPublicAccess;
     this.cluster = options.cluster;
   }
 
@@ -79,7 +77,8 @@ export class Site implements SiteOptions {
   }
 
   async exportAccounts(): Promise<Buffer> {
-    return (await import('./transfer/accounts.js')).exportAccounts(this.pool.namespace.objects.accounts);
+    const { exportAccounts } = await import('./transfer/accounts.js');
+    return exportAccounts(this.pool.namespace.objects.accounts);
   }
 
   /** Returns notes. A failure is one of them, because it must not hold up the files. */

@@ -70,20 +70,13 @@ export class SshDestination implements Destination {
     const ours = new Map(states.map((kept) => [kept.state.id, kept]));
     const common = remote.states.findLast(({ state }) => ours.has(state.id))?.state;
     // Unless the mirror may return to an earlier state, it gets the whole tree if this pool lacks its present one.
-    const base =
-      holds === undefined || ((force || remote.takesEarlierBase === true) && !ours.has(holds.id)) ? common : holds;
+    const mayGoBack = force || remote.takesEarlierBase === true;
+    const base = holds === undefined || (mayGoBack && !ours.has(holds.id)) ? common : holds;
     return { base: base && ours.get(base.id), interrupted };
   }
 
-  incoming({
-    transfer,
-    accounts,
-    definitions,
-    isReturn,
-    force,
-    keep,
-    keepsAll,
-  }: Delivery): Promise<Incoming<Delivered>> {
+  incoming(delivery: Delivery): Promise<Incoming<Delivered>> {
+    const { transfer, accounts, definitions, isReturn, force, keep, keepsAll } = delivery;
     return this.#session.incoming(
       {
         transfer,
@@ -107,11 +100,8 @@ export class SshDestination implements Destination {
 
   async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
     if (!this.#hasListed) await this.points();
-    const outgoing = await this.#session.outgoing(
-      isUuid(state) ? state : refuse('EINVAL', 'no such point'),
-      path,
-      withAccounts,
-    );
+    if (!isUuid(state)) refuse('EINVAL', 'no such point');
+    const outgoing = await this.#session.outgoing(state, path, withAccounts);
     const definitions = outgoing.definitions === undefined ? undefined : Buffer.from(outgoing.definitions);
     return { outgoing, accounts: async () => outgoing.accounts, definitions, barriers: outgoing.barriers };
   }
@@ -128,7 +118,9 @@ export class SshDestination implements Destination {
     const { states, isExtended } = await this.#session.hello();
     const received = states.filter(({ isReceived }) => isReceived).reverse();
     const readsOlder = isExtended === true && (suspects !== undefined || (latest !== true && quick !== true));
-    const read = received.slice(0, share < 1 && suspects === undefined ? 0 : readsOlder ? Infinity : 1);
+    const wanted = readsOlder ? received : received.slice(0, 1);
+    const isDue = share >= 1 || suspects !== undefined;
+    const read = isDue ? wanted : [];
     const found = { readBytes: 0, problems: [] as string[], damaged: [] as DamagedPoint[] };
     let since: CheckedState | undefined;
     for (const { state, snapshot: point } of read) {

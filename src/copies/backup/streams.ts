@@ -104,6 +104,7 @@ export async function resumed(site: Site, token: string): Promise<Sending> {
   if (!parsed.success) {
     refuse('EINVAL', 'the token is not valid', '"ostraka receive POOL --into DIR --token" prints it again.');
   }
+
   const [place, target, base, count, offset, hash] = parsed.output;
   const path = place.split('/').filter((name) => name !== '');
   const states = await site.states(path);
@@ -152,21 +153,18 @@ export async function send(
   if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
   // A pool that has become read-only must still let its files out.
   if (!isPresent(snapshot)) {
-    await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(
-      ignoreFailure,
-    );
+    const tree = checksum(Buffer.from(shown(path))).toString('hex');
+    await recordSent(site.pool.index, tree, [since, snapshot]).catch(ignoreFailure);
   }
+
   let sentBytes = 0;
   const write = (pieces: readonly Buffer[]): Promise<void> => {
     sentBytes += lengthOf(pieces);
     return output.write(pieces);
   };
   const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
-  await writeStream(
-    { outgoing, from, takesShares, accounts: sending.accounts ? await site.exportAccounts() : undefined },
-    write,
-    work,
-  );
+  const accounts = sending.accounts ? await site.exportAccounts() : undefined;
+  await writeStream({ outgoing, from, takesShares, accounts }, write, work);
   return {
     snapshot: snapshot.name,
     since: since?.name ?? null,
@@ -218,12 +216,20 @@ export async function receive(
       }
       const token = await resumeToken(site, into).catch(ignoreFailure);
       if (token === undefined) throw thrown;
-      const ways = `What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, or send the rest with: ostraka send POOL --resume ${token}`;
+      const ways =
+        'What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, ' +
+        `or send the rest with: ostraka send POOL --resume ${token}`;
       throw new OperatingError(code, message, { hint: hint === undefined ? ways : `${hint} ${ways}` });
     },
   );
   const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
-  const times = { state_at: transfer.target.createdSeconds, is_full: transfer.base === undefined };
   const lacks = incompleteOf(into, [await site.mirrors.knownMissing(stored(into), snapshot)]);
-  return { into: shown(into), snapshot: snapshot.name, ...times, ...lacks, notes: [...notes, ...accountNotes] };
+  return {
+    into: shown(into),
+    snapshot: snapshot.name,
+    state_at: transfer.target.createdSeconds,
+    is_full: transfer.base === undefined,
+    ...lacks,
+    notes: [...notes, ...accountNotes],
+  };
 }

@@ -23,6 +23,8 @@ export interface NewCopy {
   readonly sources: ReadonlyMap<string, ReadRange>;
 }
 
+type Changes = { -readonly [Field in keyof Omit<Backup, 'target'>]?: Backup[Field] };
+
 export class Verification {
   constructor(
     private readonly site: Site,
@@ -48,9 +50,10 @@ export class Verification {
     let repaired = 0;
     do {
       share = Math.min(due, share + Math.max(STEP_SHARE, STEP_BYTES / (findings?.bytes ?? 0)));
-      repaired += (
-        await this.#check({ share, sources: copy.sources }, share === 1, { verifying: { since, share } }, copy)
-      ).repaired;
+      const readsAll = share === 1;
+      const progress = { verifying: { since, share } };
+      const verdict = await this.#check({ share, sources: copy.sources }, readsAll, progress, copy);
+      repaired += verdict.repaired;
     } while (share < due);
     return repaired;
   }
@@ -86,41 +89,55 @@ export class Verification {
       problems.unshift('The destination lacks the last copy that this backup has made.');
     }
     if (points.length === 0 || verdict.points === 0) problems.unshift('The destination has no point in time.');
-    const lacks: DamagedPoint | undefined =
-      verdict.damaged.find(({ point }) => point === newest?.point) ??
-      (copy?.missing.count && newest
-        ? { point: newest.point, missing: copy.missing, needsWholeCopy: false }
-        : undefined);
+
+    let newestDamage: DamagedPoint | undefined = verdict.damaged.find(({ point }) => point === newest?.point);
+    if (newest !== undefined && copy !== undefined && copy.missing.count > 0) {
+      newestDamage ??= { point: newest.point, missing: copy.missing, needsWholeCopy: false };
+    }
+
     // A point stays damaged until it has been read again.
     const unread = backup.damage?.points.filter((point) => verdict.unread?.includes(point)) ?? [];
-    const found = [...verdict.damaged, lacks].flatMap((each) => each?.point ?? []);
+    const found = [...verdict.damaged, newestDamage].flatMap((each) => each?.point ?? []);
     const damaged = findings?.damaged.map(String) ?? [...new Set([...unread, ...found])];
-    const isBad = state !== undefined && (newest === undefined || lacks !== undefined || unread.includes(newest.point));
+    const isBad =
+      state !== undefined && (newest === undefined || newestDamage !== undefined || unread.includes(newest.point));
     const good = isBad ? this.#olderGood(points, damaged, findings !== undefined) : newest;
     const damage = {
       at,
       newest: isBad,
-      files: lacks?.missing?.count ?? null,
+      files: newestDamage?.missing?.count ?? null,
       points: [],
       unrepaired_objects: verdict.unrepaired,
     };
-    await this.update({
-      ...fields,
-      ...(backup.suspects !== undefined && { suspects: undefined }),
-      ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
-      ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
-      findings,
-      risks: [...verdict.risks],
-      damage: withPoints(damage, damaged),
-      startsOver: lacks?.needsWholeCopy,
-      // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run
-      // can do that.
-      ...((copy !== undefined || findings === undefined) && {
-        missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },
-      }),
-      lastGood: good && (good === newest && copy !== undefined ? copy.report : this.#reportOf(good)),
-      goodState: good?.state ?? backup.goodState,
-    });
+
+    const changes: Changes = { ...fields };
+    if (backup.suspects !== undefined) changes.suspects = undefined;
+    if (readsAll && verdict.points > 0) {
+      changes.verifiedSeconds = at;
+      changes.verifying = { since: at, share: 0 };
+    }
+    if (copy !== undefined) {
+      changes.lastState = state;
+      changes.lastRunSeconds = copy.report.at;
+    }
+    changes.findings = findings;
+    changes.risks = [...verdict.risks];
+    changes.damage = withPoints(damage, damaged);
+    changes.startsOver = newestDamage?.needsWholeCopy;
+
+    // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run
+    // can do that.
+    if (copy !== undefined || findings === undefined) {
+      const missing = newestDamage?.missing;
+      changes.missing = missing === undefined ? undefined : { files: missing.files, count: missing.count };
+    }
+
+    if (good === undefined) changes.lastGood = undefined;
+    else if (good === newest && copy !== undefined) changes.lastGood = copy.report;
+    else changes.lastGood = this.#reportOf(good);
+    changes.goodState = good?.state ?? backup.goodState;
+
+    await this.update(changes);
     return { ...verdict, problems };
   }
 
@@ -141,7 +158,7 @@ export class Verification {
 
 /** Returns undefined if nothing is wrong any more. */
 function withPoints(damage: Backup['damage'], points: string[]): Backup['damage'] {
-  return damage && (damage.newest || points.length > 0 || damage.unrepaired_objects > 0)
-    ? { ...damage, points }
-    : undefined;
+  if (damage === undefined) return undefined;
+  const isDamaged = damage.newest || points.length > 0 || damage.unrepaired_objects > 0;
+  return isDamaged ? { ...damage, points } : undefined;
 }

@@ -269,7 +269,9 @@ export class BucketRun {
     harm?: string,
   ): Promise<void> {
     const { store, tally } = this.dependencies;
-    const [wanted, present, seen = digestOf('')] = [digestOf(theirs ?? ''), digestOf(ours ?? ''), this.#seen[name]];
+    const wanted = digestOf(theirs ?? '');
+    const present = digestOf(ours ?? '');
+    const seen = this.#seen[name] ?? digestOf('');
     if (wanted === seen) return;
     if (present !== wanted && present !== seen) {
       throw new LeftOut('the bucket in this pool has a setting of its own, which stays');

@@ -40,11 +40,16 @@ export class Incomplete extends OperatingError {
   }
 }
 
+/** S3 has no error code for a missing SSE-C key, so only the source's text tells this from other bad requests. */
+function asksForCustomerKey({ status, message }: Refusal): boolean {
+  return status === 400 && /encrypt|customer/i.test(message);
+}
+
 /** Explains why the source has refused a version. */
 export function explained(thrown: unknown): OperatingError {
   const error = asOperatingError(thrown);
   if (!(error instanceof Refusal)) return error;
-  if (error.status === 400 && /encrypt|customer/i.test(error.message)) return customerKeyNeeded();
+  if (asksForCustomerKey(error)) return customerKeyNeeded();
   if (error.reason === 'InvalidObjectState') return archived();
   if (error.status === 404) {
     return new OperatingError('ESTALE', 'it has changed at the source during the run, or the source has lost it');
@@ -174,7 +179,8 @@ export class Download {
       } catch (thrown) {
         crashOnBug(thrown);
         if (!(thrown instanceof Refusal && thrown.status === 403)) continue;
-        if ((await this.head().catch(ignoreFailure)) === undefined) return false;
+        const head = await this.head().catch(ignoreFailure);
+        if (head === undefined) return false;
         refuse('EACCES', `the keys may not read the ${part} of objects at the source`, thrown.hint);
       }
     }

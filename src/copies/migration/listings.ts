@@ -62,7 +62,8 @@ export async function bucketNames(source: Source): Promise<string[]> {
   for (let token: string | undefined; ;) {
     const page = await source.xml({ path: '/', query: { 'continuation-token': token } }, 'ListAllMyBucketsResult');
     const found = (page.all('Buckets')[0]?.children ?? []).map((bucket) => textOf(bucket, 'Name') ?? '');
-    if (names.push(...found) > RUNS_MAX) {
+    names.push(...found);
+    if (names.length > RUNS_MAX) {
       refuse('E2BIG', `the source has more than ${RUNS_MAX} buckets`, 'Choose some with --bucket.');
     }
     token = textOf(page, 'ContinuationToken');
@@ -107,7 +108,10 @@ function interleaved(entries: SourceVersion[]): SourceVersion[] {
     (compare(a.key, b.key) || Number(b.isLatest) - Number(a.isLatest) || b.modifiedMs - a.modifiedMs) < 0;
   const merged: SourceVersion[] = [];
   for (const entry of first) {
-    while (second[0] !== undefined && precedes(second[0], entry)) merged.push(...second.splice(0, 1));
+    while (second[0] !== undefined && precedes(second[0], entry)) {
+      merged.push(second[0]);
+      second.shift();
+    }
     merged.push(entry);
   }
   return [...merged, ...second];
@@ -260,11 +264,11 @@ export async function* sourceKeys(
   const fixed = { 'max-keys': String(PAGE_ENTRIES), ...options };
   const histories = new Map<string, Map<string, SourceVersion>>();
   const take = (isWanted: (key: string) => boolean): KeyPair[] =>
-    [...histories].flatMap(([key, history]) =>
-      isWanted(key) && histories.delete(key)
-        ? { key, there: ordered(bucket.source, [...history.values()].reverse()), here: [] }
-        : [],
-    );
+    [...histories].flatMap(([key, history]) => {
+      if (!isWanted(key)) return [];
+      histories.delete(key);
+      return { key, there: ordered(bucket.source, [...history.values()].reverse()), here: [] };
+    });
   const sorted = (batch: KeyPair[]): KeyPair[] => batch.sort((a, b) => compare(a.key, b.key));
   let start = '';
   for (let reading: Promise<Page> | undefined = readPage(bucket, fixed); reading !== undefined;) {

@@ -31,14 +31,18 @@ function loginOf({ token }: Access, url: URL): NodeConnectionOptions {
   return rest.length > 0 ? { user, pass: rest.join(':') } : user === '' ? {} : { token: user };
 }
 
+/** Recognises the two texts with which the NATS library reports that nothing has answered a JetStream publication. */
+function meansNoStream(reason: string): boolean {
+  return /no responders|jetstream is not enabled/i.test(reason);
+}
+
 /** Whatever the library throws may stem from the server's answer or the operator's credentials. */
 function natsFailure(thrown: unknown): never {
   if (thrown instanceof OperatingError) throw thrown;
   const reason = thrown instanceof Error ? thrown.message || thrown.name : 'unknown';
-  const hasNoStream = /no responders|jetstream is not enabled/i.test(reason);
   throw new OperatingError(
     'EIO',
-    hasNoStream ? 'no NATS stream takes the subject' : `NATS failed: ${reason.slice(0, 200)}`,
+    meansNoStream(reason) ? 'no NATS stream takes the subject' : `NATS failed: ${reason.slice(0, 200)}`,
   );
 }
 

@@ -158,8 +158,9 @@ export class Replicator implements Sender {
     if (isAdmitted) return outcome;
     const takesOthers = this.#accepted > (this.#denied.get(name.key) ?? Infinity);
     this.#denied.set(name.key, this.#begun);
-    if (!takesOthers && (await this.#options.destination.isVersioned().catch(ignoreFailure)) === undefined) {
-      throw outcome;
+    if (!takesOthers) {
+      const probeAnswer = await this.#options.destination.isVersioned().catch(ignoreFailure);
+      if (probeAnswer === undefined) throw outcome;
     }
     return this.#attempt(name, id, true);
   }

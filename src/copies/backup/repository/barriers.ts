@@ -21,7 +21,9 @@ export async function readBarriers(
     if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) {
       found.push(barrierOf(attributes));
     }
-    ({ id } = decodeLink(nameKey(id, name), (await get(nameKey(id, name))) ?? ''));
+    const key = nameKey(id, name);
+    const link = await get(key);
+    id = decodeLink(key, link ?? '').id;
   }
   return found;
 }

@@ -102,42 +102,42 @@ export class Check {
     const before = objects.traffic.fetchedBytes;
     const known = this.#known;
     const state = await log.load();
-    const numbers = [...new Set([...expectedPoints(state), ...state.points.keys()])]
-      .filter((each) => each >= onlyFrom)
-      .sort((a, b) => a - b);
+    const allNumbers = new Set([...expectedPoints(state), ...state.points.keys()]);
+    const numbers = [...allNumbers].filter((each) => each >= onlyFrom).sort((a, b) => a - b);
     await this.#repairRecords(state);
-    const isAsKnown = await this.#list([...state.points.keys()].at(-1) ?? 0);
+
+    const isAsKnown = await this.#takeInventory([...state.points.keys()].at(-1) ?? 0);
     if (share === undefined) {
       for (const number of numbers) this.#totalBytes += NODE_BYTES * (state.points.get(number)?.tree.nodes ?? 0);
     }
-    const isQuiet = isAsKnown && known.isSettled && !known.damaged.some((number) => sources?.has(number));
-    await this.#survey(state, numbers, isQuiet ? known.run : 0);
+
+    const skipsKnownPacks = isAsKnown && known.isSettled && !known.damaged.some((number) => sources?.has(number));
+    await this.#survey(state, numbers, skipsKnownPacks ? known.run : 0);
     // What this check has not looked at stays as it was found.
-    if (isQuiet || onlyFrom > 0) {
+    if (skipsKnownPacks || onlyFrom > 0) {
       for (const id of known.suspects) this.#leftSuspects.add(id);
     }
     if (onlyFrom > 0) this.#found.isSettled &&= known.isSettled;
-    const damagedPoints = await this.#judge(state, numbers, isQuiet ? known.damaged : []);
+
+    const damagedPoints = await this.#findDamagedPoints(state, numbers, skipsKnownPacks ? known.damaged : []);
     // The sweep of another writer looks like damage.
     if (damagedPoints.length > 0) await log.assertLast(state.last);
     this.#found.damaged = [
       ...known.damaged.filter((number) => number < onlyFrom),
       ...damagedPoints.map(({ number }) => number),
     ];
+
     const refused = damagedPoints.length === 0 ? [] : [...objects.unreadable.keys()];
     for (const key of refused) this.#report(objects.damage(key, '').message);
     this.#advance(Infinity);
-    const counts = {
-      repaired: this.#repaired,
-      unrepaired: this.#unrepaired,
-      readBytes: objects.traffic.fetchedBytes - before,
-    };
     return {
       points: numbers.length,
       damagedPoints,
       problems: [...this.#problems],
       mayReturn: refused.length > 0,
-      ...counts,
+      repaired: this.#repaired,
+      unrepaired: this.#unrepaired,
+      readBytes: objects.traffic.fetchedBytes - before,
     };
   }
 
@@ -164,13 +164,18 @@ export class Check {
 
   async #repairRecords(state: LogState): Promise<void> {
     const { objects, log } = this.store;
-    await objects.tryToWrite(async () => void (this.#repaired += await repairHeader(objects, this.header)));
+    await objects.tryToWrite(async () => {
+      this.#repaired += await repairHeader(objects, this.header);
+    });
     for (const problem of await headerProblems(objects, this.header)) this.#reportUnrepaired(problem);
     const records = [...state.objects].filter(
       ([number]) => number === state.last || state.head?.points.includes(number),
     );
     await inParallel(records, REQUESTS_MAX, async ([number, copies]) => {
-      const failure = await objects.tryToWrite(async () => (await log.repair(number, copies)) && this.#repaired++);
+      const failure = await objects.tryToWrite(async () => {
+        const isRepaired = await log.repair(number, copies);
+        if (isRepaired) this.#repaired++;
+      });
       if (failure !== undefined) {
         this.#reportUnrepaired(`the backup's object ${recordKey(number)} has only one good copy: ${failure}`);
       }
@@ -180,37 +185,46 @@ export class Check {
   /**
    * Takes the inventory. The check of a run also reads its share, and returns true if the older packs show nothing new.
    */
-  async #list(newestRun: number): Promise<boolean> {
+  async #takeInventory(newestRun: number): Promise<boolean> {
     const { objects, packs } = this.store;
     const { share, onlyFrom = 0 } = this.options;
     const known = this.#known;
     const found = this.#found;
     const old = new Inventory(known.run);
     const present = new Inventory(newestRun);
-    const dueBytes = share === undefined ? 0 : share >= 1 ? Infinity : share * known.bytes;
+    let dueBytes = 0;
+    if (share !== undefined) dueBytes = share >= 1 ? Infinity : share * known.bytes;
+
     let isClean = true;
     let modifiedMs = 0;
     found.bytes = 0;
     this.#totalBytes = Math.min(dueBytes, known.bytes);
     for await (const page of listPacks(objects)) {
-      const due = page.filter(({ id, generations }) => {
+      const due: ListedPack[] = [];
+      for (const pack of page) {
+        const { id, generations } = pack;
         const writtenMs = runOf(id) > newestRun ? 0 : Math.max(...generations.map((object) => object.modifiedMs ?? 0));
         for (const object of generations) {
           for (const inventory of [old, present]) inventory.count(object, 1);
         }
         modifiedMs = Math.max(modifiedMs, writtenMs);
-        found.bytes += bytesOf({ id, generations });
-        if (id <= known.cursor) this.#totalBytes = Math.max(0, this.#totalBytes - bytesOf({ id, generations }));
+        found.bytes += bytesOf(pack);
+        if (id <= known.cursor) this.#totalBytes = Math.max(0, this.#totalBytes - bytesOf(pack));
         else if (found.bytes <= dueBytes) found.cursor = id;
+
+        const isInShare = id > known.cursor && id === found.cursor;
         // No pack is ever overwritten, so a later time is a reason to read one.
-        return (id > known.cursor && id === found.cursor) || (runOf(id) <= known.run && writtenMs > known.modifiedMs);
-      });
+        const wasModified = runOf(id) <= known.run && writtenMs > known.modifiedMs;
+        if (isInShare || wasModified) due.push(pack);
+      }
+
       if (share === undefined) {
         for (const { id } of due) this.#suspects.add(id);
       } else {
         await inParallel(due, INSPECTIONS_MAX, async (pack) => {
           for (const object of pack.generations.slice(-2)) {
-            if ((await packs.inspect(object)).isIntact) continue;
+            const { isIntact } = await packs.inspect(object);
+            if (isIntact) continue;
             this.#suspects.add(pack.id);
             isClean = false;
           }
@@ -218,6 +232,7 @@ export class Check {
         });
       }
     }
+
     if (share === undefined) this.#totalBytes = found.bytes;
     else if (old.digest === known.digest && known.isSettled) this.#unchangedRun = known.run;
     if (onlyFrom === 0) found.modifiedMs = modifiedMs;
@@ -261,9 +276,8 @@ export class Check {
         });
       }
       this.#hasGaps ||= marks.hasLostRanges;
-      await new Repair(store, { marks, sources, mayDelete, retainedUntilSeconds, onPack: this.#afterRepair }).run([
-        ...unsound,
-      ]);
+      const repair = new Repair(store, { marks, sources, mayDelete, retainedUntilSeconds, onPack: this.#afterRepair });
+      await repair.run([...unsound]);
     }
   }
 
@@ -275,11 +289,10 @@ export class Check {
     if (!reads && runOf(id) <= this.#unchangedRun) return true;
     for (const object of generations.slice(-copies)) {
       const pack = await (reads
-        ? packs.inspect(object).then((found) => found.isIntact && found.pack)
+        ? packs.inspect(object).then((found) => (found.isIntact ? found.pack : undefined))
         : packs.tryToOpen(object));
-      if (!pack || object.isArchived === true || !hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) {
-        return false;
-      }
+      if (pack === undefined || object.isArchived === true) return false;
+      if (!hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) return false;
     }
     return true;
   }
@@ -298,21 +311,27 @@ export class Check {
   };
 
   /** @param known points that were found damaged before, and whose packs were not examined again */
-  async #judge(state: LogState, numbers: readonly number[], known: readonly number[]): Promise<DamagedPoint[]> {
+  async #findDamagedPoints(
+    state: LogState,
+    numbers: readonly number[],
+    known: readonly number[],
+  ): Promise<DamagedPoint[]> {
     const { share, sources } = this.options;
     const damaged: DamagedPoint[] = [];
     for (const number of numbers.toReversed()) {
       const tree = state.points.get(number)?.tree;
       if (tree === undefined) {
-        this.#report(
-          `the backup's object ${recordKey(number)}, a point in time, ${state.objects.has(number) ? 'was altered' : 'is missing'}`,
-        );
+        const fault = state.objects.has(number) ? 'was altered' : 'is missing';
+        this.#report(`the backup's object ${recordKey(number)}, a point in time, ${fault}`);
       }
+
       const isDamaged =
         tree === undefined || known.includes(number) || (this.#hasGaps && (await this.#damage.isDamaged(tree.root)));
-      const names =
-        share === undefined ? damaged.length < NAMED_POINTS_MAX : damaged.length === 0 && sources?.has(number) === true;
-      const walks = tree !== undefined && (isDamaged ? names : share === undefined);
+      const isOnRequest = share === undefined;
+      const namesFiles = isOnRequest
+        ? damaged.length < NAMED_POINTS_MAX
+        : damaged.length === 0 && sources?.has(number) === true;
+      const walks = tree !== undefined && (isDamaged ? namesFiles : isOnRequest);
       const missing = walks
         ? await this.#damage.filesOf(tree, () => this.#advance(NODE_BYTES)).catch(this.#note)
         : undefined;

@@ -27,9 +27,10 @@ export class DamagedPoints {
   #gapOf({ offset, bytes, extent }: Piece): { start: number; end: number } | undefined {
     if (extent === undefined || this.#lacking.size >= DAMAGED_PACKS_MAX) return { start: offset, end: offset + bytes };
     const lacking = this.#lacking.get(extent.pack);
+    if (lacking === undefined) return undefined;
     const own = [extent.offset, extent.offset + bytes];
-    const gaps =
-      lacking === undefined ? [] : subtract(own, subtract(own, lacking)).map((bound) => bound - extent.offset + offset);
+    const readable = subtract(own, lacking);
+    const gaps = subtract(own, readable).map((bound) => bound - extent.offset + offset);
     return gaps.length === 0 ? undefined : { start: gaps[0] ?? 0, end: gaps.at(-1) ?? 0 };
   }
 
@@ -42,10 +43,9 @@ export class DamagedPoints {
     verdict = node === undefined;
     for (const [at, key] of node?.keys.entries() ?? []) {
       const value = node?.values[at] ?? '';
-      verdict ||=
-        node?.height === 0
-          ? kindOf(key) === ROW.content && !!this.#gapOf(decodePiece(key, value))
-          : await this.isDamaged(value);
+      if (node?.height !== 0) verdict = await this.isDamaged(value);
+      else if (kindOf(key) === ROW.content) verdict = this.#gapOf(decodePiece(key, value)) !== undefined;
+      if (verdict) break;
     }
     if (node?.height !== 0 && this.#verdicts.size < VISITED_MAX) this.#verdicts.set(copyOf(ref), verdict);
     return verdict;
@@ -60,7 +60,7 @@ export class DamagedPoints {
     for await (const steps of walk.steps()) {
       for (const step of steps) {
         if (step.kind === 'node') {
-          nodes = nodes + 1;
+          nodes++;
           id = step.id;
           onNode();
         } else if (step.kind === 'link' && damaged.has(step.id)) {
@@ -73,6 +73,7 @@ export class DamagedPoints {
         }
       }
     }
+
     if (nodes !== tree.nodes && walk.missing.count === 0) {
       throw new DecodeError(`it has ${tree.nodes} files, but links to ${nodes}`);
     }

@@ -50,7 +50,11 @@ export class Expiry {
     if (damaged !== undefined) {
       return { ...this.#result, obstacle: `the backup's object ${recordKey(damaged)} is damaged` };
     }
-    if (state.head?.checkpoint?.run !== undefined && (await this.#note(state, {}))) state = await this.#load();
+    if (state.head?.checkpoint?.run !== undefined) {
+      const hasEndedTransfer = await this.#appendNote(state, {});
+      if (hasEndedTransfer) state = await this.#load();
+    }
+
     const obstacle = await this.#sweep(state).catch(async (thrown: unknown) => {
       // The sweep of another writer looks like damage.
       if (isErrno(thrown, 'EBADMSG') || isErrno(thrown, 'EEXIST')) await this.store.log.assertLast(state.last);
@@ -58,12 +62,11 @@ export class Expiry {
       return asOperatingError(thrown).message;
     });
     if (obstacle !== undefined) return { ...this.#result, obstacle };
+
     const garbage = this.#result.retainedBytes > 0 || this.#failure?.code === 'ENOSPC' ? 'expired' : 'none';
-    await this.#note(state, {
-      garbage,
-      sweptSeconds: this.store.clock.now().seconds,
-      ...(wasFull && { points: expectedPoints(state).filter((number) => state.objects.has(number)) }),
-    });
+    const changed: Partial<LogRecord> = { garbage, sweptSeconds: this.store.clock.now().seconds };
+    if (wasFull) changed.points = expectedPoints(state).filter((number) => state.objects.has(number));
+    await this.#appendNote(state, changed);
     if (this.#failure !== undefined) throw this.#failure;
     return this.#result;
   }
@@ -84,7 +87,7 @@ export class Expiry {
    * Appends a record, which ends any running transfer but keeps its checkpoint. Returns false if the repository is
    * full.
    */
-  async #note(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
+  async #appendNote(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
     const { checkpoint, garbage = 'none', sweptSeconds = 0 } = state.head ?? {};
     const record = {
       checkpoint: checkpoint && { ...checkpoint, run: undefined },
@@ -109,27 +112,28 @@ export class Expiry {
         .filter(({ number, state: named }) => state.points.get(number)?.transfer.target.id === named?.id)
         .map(({ number }) => number),
     );
-    const { seconds: retentionSeconds = -Infinity } = objects.protection.retention ?? {};
-    const free = new Set(
-      [...wanted].filter(
-        (number) => (state.points.get(number)?.finishedSeconds ?? 0) + retentionSeconds < clock.now().seconds,
-      ),
-    );
+    const retentionSeconds = objects.protection.retention?.seconds ?? -Infinity;
+    const retainedUntil = (number: number): number =>
+      (state.points.get(number)?.finishedSeconds ?? 0) + retentionSeconds;
+    const free = new Set([...wanted].filter((number) => retainedUntil(number) < clock.now().seconds));
     this.#result.retainedPoints = wanted.size - free.size;
     if (free.size === 0) return false;
+
     const kept = expectedPoints(state).filter((number) => state.objects.has(number) && !free.has(number));
     this.#result.vanishedPoints = missingPoints(state).filter((number) => !free.has(number)).length;
     this.#result.removedPoints = missingPoints(state).length - this.#result.vanishedPoints;
-    const isNoted = await this.#note(state, {
+    const isNoted = await this.#appendNote(state, {
       points: kept,
       garbage: state.head?.garbage === 'leftovers' ? 'leftovers' : 'expired',
     });
     // The highest number must stay in use.
     const records = [...state.objects].filter(([number]) => free.has(number) && (isNoted || number !== state.last));
-    for (const gone of await inParallel(records, limits.REQUESTS_MAX, ([, copies]) =>
+    const deletions = await inParallel(records, limits.REQUESTS_MAX, ([, copies]) =>
       inParallel(copies, 1, (copy) => this.#delete(copy)),
-    )) {
-      this.#result[gone.every(Boolean) ? 'removedPoints' : 'retainedPoints']++;
+    );
+    for (const copiesGone of deletions) {
+      if (copiesGone.every(Boolean)) this.#result.removedPoints++;
+      else this.#result.retainedPoints++;
     }
     return !isNoted;
   }
@@ -144,7 +148,8 @@ export class Expiry {
 
   async #delete(object: StoredObject): Promise<boolean> {
     const isGone = await this.store.objects.delete(object);
-    this.#result[isGone ? 'freedBytes' : 'retainedBytes'] += object.bytes;
+    if (isGone) this.#result.freedBytes += object.bytes;
+    else this.#result.retainedBytes += object.bytes;
     return isGone;
   }
 
@@ -159,7 +164,9 @@ export class Expiry {
     // A writer that can still succeed has this run or a later one.
     const activeRun = checkpoint?.run ?? last + 1;
     const superseded = [...objects].flatMap(([number, copies]) => (number < last && !points.has(number) ? copies : []));
-    await inParallel(superseded, limits.REQUESTS_MAX, async (object) => void (await store.objects.delete(object)));
+    await inParallel(superseded, limits.REQUESTS_MAX, async (object) => {
+      await store.objects.delete(object);
+    });
     for await (const marks of Marks.passes(store, roots, { marksMax: this.marksMax })) {
       const sparse: ListedPack[] = [];
       for await (const page of listPacks(store.objects)) {
@@ -172,13 +179,9 @@ export class Expiry {
             if (older.generation < first) await this.#delete(older);
           }
           const [oldest] = generations;
-          if (
-            needed !== undefined &&
-            oldest !== undefined &&
-            (await this.#isSparse(oldest, needed).catch(ignoreDamage))
-          ) {
-            sparse.push({ ...pack, generations });
-          }
+          if (needed === undefined || oldest === undefined) return;
+          const isSparse = await this.#isSparse(oldest, needed).catch(ignoreDamage);
+          if (isSparse) sparse.push({ ...pack, generations });
         });
       }
       await inParallel(sparse, limits.UPLOADS_MAX, (pack) => this.#rewrite(pack, marks).catch(this.#postpone));
@@ -194,7 +197,8 @@ export class Expiry {
     const current = await currentGenerations(this.store, pack, marks);
     if (current[0] !== pack.generations[0] && objects.protection.retention === undefined) {
       for (const object of current) {
-        if (!(await packs.inspect(object)).isIntact) return 0;
+        const { isIntact } = await packs.inspect(object);
+        if (!isIntact) return 0;
       }
     }
     return current[0]?.generation ?? 0;
@@ -207,20 +211,21 @@ export class Expiry {
   };
 
   async #isSparse(object: PackObject, needed: Ranges): Promise<boolean> {
-    const [share, bytesMin] = this.isThorough
-      ? [limits.THOROUGH_DEAD_SHARE, 0]
-      : [limits.DEAD_SHARE, limits.DEAD_BYTES_MIN];
+    const share = this.isThorough ? limits.THOROUGH_DEAD_SHARE : limits.DEAD_SHARE;
+    const bytesMin = this.isThorough ? 0 : limits.DEAD_BYTES_MIN;
     const liveBytes = rangeBytes(needed);
     // Most packs are needed in one piece that accounts for their size. Their indexes are not worth a request each.
     const looksFull = needed.length === 2 && needed[0] === 0 && liveBytes > (1 - share) * object.bytes;
     if (!this.isThorough && (looksFull || object.bytes < bytesMin)) return false;
-    const dead = 1 - liveBytes / (await this.store.packs.open(object)).contentBytes;
-    return dead >= share && dead * object.bytes >= bytesMin;
+    const { contentBytes } = await this.store.packs.open(object);
+    const deadShare = 1 - liveBytes / contentBytes;
+    return deadShare >= share && deadShare * object.bytes >= bytesMin;
   }
 
   async #rewrite({ id, generations }: ListedPack, marks: Marks): Promise<void> {
     const { packs, sealer } = this.store;
-    const [needed = [], pack] = [marks.packs.get(id), await packs.open(generations[0] as PackObject)];
+    const needed = marks.packs.get(id) ?? [];
+    const pack = await packs.open(generations[0] as PackObject);
     const builder = new PackBuilder(sealer, pack.frameBytes);
     for (const extents of readsOf(id, needed)) {
       for (const data of await packs.readFrom(pack, extents)) {
@@ -228,12 +233,14 @@ export class Expiry {
         await builder.room();
       }
     }
+
     const first = (generations.at(-1)?.generation ?? 0) + 1;
     const bytes = await builder.upload(this.store, id, needed, { first, copies: marks.copiesOf(id) });
     this.#result.rewrittenBytes += bytes;
     let deletedBytes = 0;
     for (const object of generations) {
-      if (await this.#delete(object)) deletedBytes += object.bytes;
+      const isGone = await this.#delete(object);
+      if (isGone) deletedBytes += object.bytes;
     }
     this.#result.freedBytes -= Math.min(bytes, deletedBytes);
   }

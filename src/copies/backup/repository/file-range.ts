@@ -16,7 +16,9 @@ export async function readFileRange(
   { root, top }: Tree,
   file: MissingFile,
 ): Promise<FileRange | undefined> {
-  const { path, version, range: { start, end } = { start: 0, end: 0 } } = file;
+  const { path, version } = file;
+  const { start, end } = file.range ?? { start: 0, end: 0 };
+  /** Returns the id of the linked node, or 0 if there is none. */
   const findLink = async (
     from: string,
     to: string,
@@ -29,15 +31,20 @@ export async function readFileRange(
     return 0;
   };
   let id = top;
-  for (const name of path) id &&= await findLink(rows.nameKey(id, name), rows.nameKey(id, `${name}\0`));
-  if (version !== undefined) {
-    id &&= await findLink(
+  for (const name of path) {
+    if (id === 0) break;
+    id = await findLink(rows.nameKey(id, name), rows.nameKey(id, `${name}\0`));
+  }
+  if (id !== 0 && version !== undefined) {
+    id = await findLink(
       rowKey(id, ROW.version, version.key),
       rowKey(id, ROW.version, `${version.key}\x01`),
       ({ place }) => place.kind === 'version' && place.key === version.key && place.version === version.id,
     );
   }
-  const [attributes] = (await trees.page(root, rowKey(id, ROW.attributes), rowKey(id, ROW.linked))).values;
+
+  const page = await trees.page(root, rowKey(id, ROW.attributes), rowKey(id, ROW.linked));
+  const [attributes] = page.values;
   if (attributes === undefined) return undefined;
   const extents: Extent[] = [];
   for await (const row of trees.rows(root, rows.pieceKey(id, start + 1), rowKey(id, ROW.content + 1))) {
@@ -46,6 +53,7 @@ export async function readFileRange(
     const { extent } = rows.slicePiece(piece, start, end);
     if (extent !== undefined) extents.push(extent);
   }
+
   const found = await packs.readAll(extents);
   const { size, mtime, ctime } = rows.decodeAttributes(attributes);
   const data = Buffer.concat(extents.flatMap((extent) => found.get(extent) ?? []).map((part) => part.data));

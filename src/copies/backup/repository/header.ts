@@ -63,10 +63,14 @@ function copyOf(object: StoredObject, content: Buffer | undefined): Copy {
 function joined({ object, damaged: a }: Copy, b: Buffer | undefined): RepositoryHeader | undefined {
   if (a === undefined || a.length !== b?.length) return undefined;
   const starts = [...a.keys()].filter((at) => a[at] !== b[at] && a[at - 1] === b[at - 1]);
-  for (let choice = 0; starts.length <= DIFFERENCES_MAX && choice < 2 ** starts.length; choice++) {
-    const pieces = starts.map((start, at) =>
-      ((choice >> at) % 2 === 0 ? a : b).subarray(at === 0 ? 0 : start, starts[at + 1]),
-    );
+  if (starts.length > DIFFERENCES_MAX) return undefined;
+
+  // Each bit of `choice` says which copy supplies one of the differences.
+  for (let choice = 0; choice < 2 ** starts.length; choice++) {
+    const pieces = starts.map((start, at) => {
+      const source = (choice >> at) % 2 === 0 ? a : b;
+      return source.subarray(at === 0 ? 0 : start, starts[at + 1]);
+    });
     const { header } = copyOf(object, Buffer.concat(pieces));
     if (header !== undefined) return header;
   }
@@ -78,19 +82,22 @@ function joined({ object, damaged: a }: Copy, b: Buffer | undefined): Repository
  * @throws OperatingError ENOTSUP
  */
 async function readCopies(objects: Objects): Promise<Copy[]> {
-  const listed = (await objects.list(PREFIX)).filter((object) => placeOf(object) > 0);
+  const all = await objects.list(PREFIX);
+  const listed = all.filter((object) => placeOf(object) > 0);
   listed.sort((a, b) => (a.modifiedMs ?? 0) - (b.modifiedMs ?? 0) || placeOf(a) - placeOf(b));
   const copies: Copy[] = [];
   const failures: unknown[] = [];
   for (const object of listed.slice(0, COPIES_MAX)) {
     try {
-      copies.push(copyOf(object, await objects.read(object, 0, Math.min(object.bytes, HEADER_BYTES_MAX))));
+      const content = await objects.read(object, 0, Math.min(object.bytes, HEADER_BYTES_MAX));
+      copies.push(copyOf(object, content));
     } catch (thrown) {
       if (!isErrno(thrown, 'EIO')) throw thrown;
       failures.push(thrown);
       copies.push({ object });
     }
   }
+
   const version = copies.find((copy) => copy.version !== undefined)?.version;
   if (version === undefined && failures.length > 0) throw failures[0];
   if (version !== undefined && version > FORMAT_VERSION) {
@@ -100,8 +107,11 @@ async function readCopies(objects: Objects): Promise<Copy[]> {
       'Upgrade Ostraka.',
     );
   }
-  const [first, second] = version === undefined ? copies : [];
-  return first === undefined ? copies : copies.with(0, { ...first, header: joined(first, second?.damaged) });
+
+  const [first, second] = copies;
+  if (version !== undefined || first === undefined) return copies;
+  // No copy is intact.
+  return copies.with(0, { ...first, header: joined(first, second?.damaged) });
 }
 
 /**
@@ -115,11 +125,10 @@ export async function readHeader(objects: Objects): Promise<RepositoryHeader | u
   if (first?.slots.length === 0) return first;
   if (first !== undefined) {
     const slots = copies.flatMap(({ header }) => (header?.id === first.id ? header.slots : []));
-    return {
-      ...first,
-      slots: [...new Map(slots.map((slot) => [slotText(slot), slot])).values()].slice(0, KEY_SLOTS_MAX),
-    };
+    const distinct = new Map(slots.map((slot) => [slotText(slot), slot]));
+    return { ...first, slots: [...distinct.values()].slice(0, KEY_SLOTS_MAX) };
   }
+
   const hint =
     'The pool that makes the backup writes them again in "ostraka backup run", or else in "ostraka backup change-key".';
   if (copies.length > 0) throw objects.failure('EBADMSG', `the backup's object ${BOTH} are damaged`, hint);
@@ -143,7 +152,8 @@ async function currentCopies(
   objects: Objects,
   sealer: Sealer,
 ): Promise<{ object: StoredObject; header: RepositoryHeader }[]> {
-  const authentic = (await readCopies(objects)).flatMap(({ object, header }) =>
+  const copies = await readCopies(objects);
+  const authentic = copies.flatMap(({ object, header }) =>
     header?.id === sealer.store && header.keyCheck === sealer.keyCheck(header.slots) ? { object, header } : [],
   );
   const latest = Math.max(...authentic.map(({ header }) => revisionOf(header)));
@@ -151,11 +161,13 @@ async function currentCopies(
 }
 
 export async function currentHeader(objects: Objects, sealer: Sealer): Promise<RepositoryHeader | undefined> {
-  return (await currentCopies(objects, sealer))[0]?.header;
+  const [copy] = await currentCopies(objects, sealer);
+  return copy?.header;
 }
 
 export async function headerObjects(objects: Objects, sealer: Sealer): Promise<StoredObject[]> {
-  return (await currentCopies(objects, sealer)).map(({ object }) => object);
+  const copies = await currentCopies(objects, sealer);
+  return copies.map(({ object }) => object);
 }
 
 /**
@@ -168,10 +180,11 @@ export async function writeHeader(objects: Objects, header: RepositoryHeader): P
     'the address already holds another backup',
     'Give its key, or choose another prefix.',
   );
-  if (lineOf((await readHeader(objects)) ?? header) !== lineOf(header)) throw taken;
-  const present = (await readCopies(objects))
-    .filter((copy) => holds(copy, header))
-    .map(({ object }) => placeOf(object));
+  const existing = await readHeader(objects);
+  if (lineOf(existing ?? header) !== lineOf(header)) throw taken;
+
+  const copies = await readCopies(objects);
+  const present = copies.filter((copy) => holds(copy, header)).map(({ object }) => placeOf(object));
   for (const place of placesOf(header).filter((each) => !present.includes(each))) {
     await writeCopy(objects, `${PREFIX}${place}`, header).catch((thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) throw taken;
@@ -213,7 +226,8 @@ export async function repairHeader(objects: Objects, header: RepositoryHeader): 
     const taken = new Set<string>();
     // An intact header with other content may be the only slot of some key, so it stays.
     for (const copy of found) {
-      if (copy.version !== undefined || !(await remove(objects, copy.object))) taken.add(copy.object.key);
+      const isRemoved = copy.version === undefined && (await remove(objects, copy.object));
+      if (!isRemoved) taken.add(copy.object.key);
     }
     let free = key;
     for (let spare = 1; taken.has(free); spare++) free = `${key}-${spare}`;
@@ -224,9 +238,8 @@ export async function repairHeader(objects: Objects, header: RepositoryHeader): 
 
 /** Returns a sentence for each copy that is missing, or is not this header. */
 export async function headerProblems(objects: Objects, header: RepositoryHeader): Promise<string[]> {
-  return (await gapsOf(objects, header)).map(
-    ({ key, state }) => `${key}, one of the two copies of the header, is ${state}`,
-  );
+  const gaps = await gapsOf(objects, header);
+  return gaps.map(({ key, state }) => `${key}, one of the two copies of the header, is ${state}`);
 }
 
 /**
@@ -234,11 +247,13 @@ export async function headerProblems(objects: Objects, header: RepositoryHeader)
  */
 export async function removeEarlierHeaders(objects: Objects, header: RepositoryHeader): Promise<boolean> {
   if (revisionOf(header) === 1) return true;
-  const earlier = (await objects.list(PREFIX)).filter((object) => placeOf(object) < placesOf(header)[0]);
+  const listed = await objects.list(PREFIX);
+  const earlier = listed.filter((object) => placeOf(object) < placesOf(header)[0]);
   if (earlier.length > 0 && (await gapsOf(objects, header)).length > 0) return false;
   let areGone = true;
   for (const object of earlier) {
-    if (!(await remove(objects, object))) areGone = false;
+    const isRemoved = await remove(objects, object);
+    if (!isRemoved) areGone = false;
   }
   return areGone;
 }

@@ -68,18 +68,20 @@ export async function beginIncoming(
   if (points.some(([, point]) => point.transfer.target.id === transfer.target.id)) {
     throw store.objects.failure('EALREADY', `the backup already has the snapshot "${transfer.target.name}"`);
   }
+
   // The ids of nodes are those of one pool.
-  const [number, base] =
-    points.find(
-      ([each, { transfer: known }]) =>
-        known.target.id === transfer.base?.id && known.source === transfer.source && head?.points.includes(each),
-    ) ?? [];
+  const baseEntry = points.find(
+    ([each, { transfer: known }]) =>
+      known.target.id === transfer.base?.id && known.source === transfer.source && head?.points.includes(each),
+  );
+  const [baseNumber, base] = baseEntry ?? [];
   const stale = store.objects.failure(
     'ESTALE',
     `the backup lacks the snapshot "${transfer.base?.name ?? ''}"`,
     'Send a whole copy.',
   );
   if (transfer.base !== undefined && base === undefined) throw stale;
+
   const tree = base?.tree ?? { root: '', top: 0, nodes: 0, bytes: 0 };
   const interrupted = head?.checkpoint;
   const isSame =
@@ -96,9 +98,10 @@ export async function beginIncoming(
   };
   const present = await store.log.append(last, record);
   // A sweep that has missed this record may have freed the base.
-  if (number !== undefined && !present.has(number)) throw stale;
+  if (baseNumber !== undefined && !present.has(baseNumber)) throw stale;
+
   const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
-  const firstRun = resumed ? (number ?? 0) : checkpoint.run;
+  const firstRun = resumed ? (baseNumber ?? 0) : checkpoint.run;
   const retainedUntilSeconds = base?.retainedUntilSeconds ?? 0;
   return new StoreIncoming(store, { record, checkpoint, firstRun, retainedUntilSeconds, foundBytes }, options);
 }
@@ -140,7 +143,8 @@ class StoreIncoming implements Incoming<Point> {
     this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () =>
       this.#merging.below(1).then(() => this.#tree.root),
     );
-    this.position = this.#reached = position;
+    this.position = position;
+    this.#reached = position;
     this.#tree = tree;
     this.#last = run;
     this.#top = tree.top;
@@ -175,7 +179,9 @@ class StoreIncoming implements Incoming<Point> {
       if (isContent(change)) await this.#addContent(change);
       else this.#addStructure(change);
       this.#reached = positionAfter(this.#reached, change);
-      if (change.kind === 'data' && (await this.#data.room()) && this.#isCheckpointDue(++this.#fullPacks)) {
+      const hasFilledPack = change.kind === 'data' && (await this.#data.room());
+      if (hasFilledPack) this.#fullPacks++;
+      if (hasFilledPack && this.#isCheckpointDue(this.#fullPacks)) {
         await this.#save(true);
       } else if (this.#isFull) {
         await this.#save(false);
@@ -185,16 +191,14 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   get #isFull(): boolean {
-    return (
-      this.#edits.rows.size + this.#edits.cleared.size >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX
-    );
+    const count = this.#edits.rows.size + this.#edits.cleared.size;
+    return count >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX;
   }
 
   #isCheckpointDue(packs: number): boolean {
-    return (
-      packs - this.#saved.packs >=
-      Math.min(packs * limits.CHECKPOINT_SHARE, limits.CHECKPOINT_BYTES_MAX / limits.PACK_BYTES)
-    );
+    const intervalMax = limits.CHECKPOINT_BYTES_MAX / limits.PACK_BYTES;
+    const interval = Math.min(packs * limits.CHECKPOINT_SHARE, intervalMax);
+    return packs - this.#saved.packs >= interval;
   }
 
   /** Fetches the leaves that `keep` needs at once, instead of one after another. */
@@ -205,11 +209,9 @@ class StoreIncoming implements Incoming<Point> {
       if (change.kind === 'node') base = change.base;
       else if (change.kind === 'keep') keys.push(rows.pieceKey(base, change.offset + 1));
     }
-    await inParallel(
-      keys,
-      limits.REQUESTS_MAX,
-      async (key) => void (await this.store.trees.page(this.begun.checkpoint.baseRoot, key, key)),
-    );
+    await inParallel(keys, limits.REQUESTS_MAX, async (key) => {
+      await this.store.trees.page(this.begun.checkpoint.baseRoot, key, key);
+    });
   }
 
   #refuse(what: string): never {
@@ -222,7 +224,8 @@ class StoreIncoming implements Incoming<Point> {
       if (this.#node === 0) this.#refuse('an attribute has no file');
       return this.#edits.set(rowKey(this.#node, ROW.xattr, change.name), change.value?.toString('latin1'));
     }
-    this.#node = this.#base = 0;
+    this.#node = 0;
+    this.#base = 0;
     switch (change.kind) {
       case 'locate':
         if (change.place.kind !== 'top' || change.id === this.#top) return;
@@ -272,13 +275,11 @@ class StoreIncoming implements Incoming<Point> {
     if (this.#node === 0 || offset < this.#reached.offset) this.#refuse('content is out of order');
     if (change.kind === 'share') return this.#addShared(change);
     if (change.kind !== 'keep') {
-      return this.#addPiece({
-        offset,
-        bytes,
-        extent: change.kind === 'data' ? this.#data.append(change.data) : undefined,
-      });
+      const extent = change.kind === 'data' ? this.#data.append(change.data) : undefined;
+      return this.#addPiece({ offset, bytes, extent });
     }
     if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
+
     const from = rows.pieceKey(this.#base, offset + 1);
     const to = rowKey(this.#base, ROW.content + 1);
     for await (const [key, value] of this.store.trees.rows(this.begun.checkpoint.baseRoot, from, to)) {
@@ -305,7 +306,8 @@ class StoreIncoming implements Incoming<Point> {
     if (last?.extent !== undefined && last.extent.pack === next?.pack) {
       const bytes = last.bytes + piece.bytes;
       if (last.offset + last.bytes === piece.offset && last.extent.offset + last.bytes === next.offset) {
-        return void (this.#piece = { offset: last.offset, bytes, extent: { ...last.extent, bytes } });
+        this.#piece = { offset: last.offset, bytes, extent: { ...last.extent, bytes } };
+        return;
       }
     }
     this.#endPiece();
@@ -330,14 +332,14 @@ class StoreIncoming implements Incoming<Point> {
     this.#shared.clear();
     if (!isCheckpoint) return this.#merging.add(this.#merge(edits, top));
     this.#saved = { atMs: this.store.clock.monotonicMs(), position: this.#reached, packs: this.#fullPacks };
+
     const steps = [() => this.#data.flush(), () => this.#merge(edits, top)];
-    this.#merging.add(
-      inParallel(steps, steps.length, (step) => step()).then(() =>
-        this.#append({
-          checkpoint: { ...this.begun.checkpoint, ...progress, tree: this.#tree, addedBytes: this.#addedBytes },
-        }),
-      ),
-    );
+    const appendCheckpoint = (): Promise<void> =>
+      this.#append({
+        checkpoint: { ...this.begun.checkpoint, ...progress, tree: this.#tree, addedBytes: this.#addedBytes },
+      });
+    const durable = inParallel(steps, steps.length, (step) => step());
+    this.#merging.add(durable.then(appendCheckpoint));
   }
 
   async #merge(edits: Edits, top: NodeId): Promise<void> {
@@ -345,8 +347,8 @@ class StoreIncoming implements Incoming<Point> {
     this.#merges++;
     const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
       if (rows.kindOf(key) === ROW.attributes) {
-        nodes = nodes + sign;
-        bytes = bytes + sign * rows.sizeOf(value);
+        nodes += sign;
+        bytes += sign * rows.sizeOf(value);
       }
     });
     const root = await merge.into(this.#tree.root).catch(this.store.rethrow);
@@ -386,13 +388,12 @@ class StoreIncoming implements Incoming<Point> {
     if (accounts !== undefined && accounts.length > 0) {
       this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#treePacks.append(accounts) });
     }
-    await inParallel(
-      [() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))],
-      2,
-      (step) => step(),
-    );
+
+    const steps = [() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))];
+    await inParallel(steps, steps.length, (step) => step());
     onProgress?.(0.5);
     await this.#confirmPacks();
+
     const retainedUntilSeconds = await retainPoint(
       this.store,
       this.#tree.root,

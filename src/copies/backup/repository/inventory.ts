@@ -18,8 +18,7 @@ export class Inventory {
   /** @param sign 1 for an object that exists or is new, and -1 for one that was deleted */
   readonly count = ({ key, bytes, isArchived = false }: StoredObject, sign: 1 | -1): void => {
     if (!key.startsWith('packs/') || key >= runPrefix(this.run + 1)) return;
-    this.digest =
-      (this.digest + MODULUS + sign * checksum(Buffer.from(`${key} ${bytes} ${isArchived}`)).readUIntLE(0, 6)) %
-      MODULUS;
+    const hash = checksum(Buffer.from(`${key} ${bytes} ${isArchived}`)).readUIntLE(0, 6);
+    this.digest = (this.digest + MODULUS + sign * hash) % MODULUS;
   };
 }

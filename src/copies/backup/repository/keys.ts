@@ -27,6 +27,7 @@ export async function newRepositoryKey(
   };
   if (secret === 'unencrypted') return described({ store: id }, []);
   if (secret.length === 0) refuse('EINVAL', 'the key of the backup is empty');
+
   const keys = new PoolKeys(environment.random.bytes(KEY_BYTES));
   const slot = await createSlot(environment, keys, id, { number: 1, kind: 'key-file', secret });
   return described({ store: id, master: keys.exportMaster().toString('hex'), slot }, [slot]);

@@ -107,7 +107,10 @@ export class Log {
     const listed = new Map<number, StoredObject[]>();
     for (const object of await this.objects.list('log/')) {
       const number = Number(/^log\/([0-3]\d{9})(?:\.\d{1,9})?$/.exec(object.key)?.[1]);
-      if (number >= 0 && listed.get(number)?.push(object) === undefined) listed.set(number, [object]);
+      if (Number.isNaN(number)) continue;
+      const copies = listed.get(number);
+      if (copies === undefined) listed.set(number, [object]);
+      else copies.push(object);
     }
     return new Map([...listed].sort(([a], [b]) => a - b));
   }
@@ -143,7 +146,7 @@ export class Log {
   /** Gives a record a second good copy if it has only one, and returns true in that case. */
   async repair(number: number, copies: readonly StoredObject[]): Promise<boolean> {
     const read = await inParallel(copies, 1, async (copy) => ({ copy, ...(await this.#readCopy(number, copy)) }));
-    const good = read.flatMap(({ block, content }) => (content && block) ?? []);
+    const good = read.flatMap(({ block, content }) => (content === undefined || block === undefined ? [] : [block]));
     if (good.length === 0 || good.length >= METADATA_COPIES) return false;
     const key = recordKey(number);
     const suffix = Math.max(1, ...copies.map((copy) => Number(copy.key.slice(key.length + 1)))) + 1;
@@ -161,23 +164,20 @@ export class Log {
         this.#known.clear();
         this.#head = undefined;
       }
+
       const unknown = [...objects].filter(([number]) => !this.#known.has(number));
-      if ((await inParallel(unknown, REQUESTS_MAX, ([number, copies]) => this.#read(number, copies))).includes(false)) {
-        continue;
-      }
+      const stillExist = await inParallel(unknown, REQUESTS_MAX, ([number, copies]) => this.#read(number, copies));
+      if (stillExist.includes(false)) continue;
       const numbers = [...objects.keys()];
       const points = this.#pointsAmong(numbers);
-      const [last = 0, { number: newest = 0, record } = {}] = [numbers.at(-1), this.#head];
+      const last = numbers.at(-1) ?? 0;
+      const newest = this.#head?.number ?? 0;
+      const record = this.#head?.record;
       const damaged = numbers.filter(
         (number) => !this.#known.has(number) && (number > newest || record?.points.includes(number)),
       );
-      return {
-        last,
-        head: record && (newest === last ? record : { ...record, checkpoint: undefined }),
-        points,
-        damaged,
-        objects,
-      };
+      const head = record === undefined || newest === last ? record : { ...record, checkpoint: undefined };
+      return { last, head, points, damaged, objects };
     }
     throw this.#busy();
   }
@@ -188,7 +188,8 @@ export class Log {
    */
   #pointsAmong(numbers: readonly number[]): Map<number, Manifest> {
     const listed = new Set(this.#head?.record.points);
-    const states = new Set(numbers.map((number) => listed.has(number) && this.#known.get(number)?.transfer.target.id));
+    const listedNumbers = numbers.filter((number) => listed.has(number));
+    const states = new Set(listedNumbers.map((number) => this.#known.get(number)?.transfer.target.id));
     const points = new Map<number, Manifest>();
     for (const number of numbers) {
       const manifest = this.#known.get(number);
@@ -218,6 +219,7 @@ export class Log {
     const key = recordKey(last + 1);
     // Some stores ignore the condition of a write.
     await this.assertLast(last);
+
     const block = await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)));
     await this.objects.create(key, [block]).catch((thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) throw this.#busy();
@@ -225,6 +227,7 @@ export class Log {
     });
     // The record counts already, and a check adds a copy that is missing.
     await this.objects.tryToWrite(() => this.objects.create(`${key}.2`, [block]));
+
     const listed = await this.#list();
     if (lastOf(listed) > number) {
       // Either another writer has continued from this record, or the number was free only because its record had been
@@ -234,18 +237,17 @@ export class Log {
       for (const own of objects.get(number) ?? []) await this.objects.delete(own);
       throw this.#busy();
     }
+
     if (!listed.has(number)) throw this.objects.unlisted(key);
     this.#learn(number, record);
     // Under Object Lock, a later sweep deletes them.
     if (this.objects.protection.retention !== undefined) return listed;
+
     const superseded = [...listed].filter(
       ([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined,
     );
-    await inParallel(
-      superseded.flatMap(([, copies]) => copies),
-      REQUESTS_MAX,
-      (object) => this.objects.delete(object),
-    ).catch(ignoreFailure);
+    const garbage = superseded.flatMap(([, copies]) => copies);
+    await inParallel(garbage, REQUESTS_MAX, (object) => this.objects.delete(object)).catch(ignoreFailure);
     return listed;
   }
 }

@@ -73,7 +73,8 @@ export class Marks {
     for (let at = 0; at < unknown.length; at += REQUESTS_MAX) {
       await store.pause();
       const some = unknown.slice(at, at + REQUESTS_MAX);
-      for (const [index, node] of (await inParallel(some, REQUESTS_MAX, read)).entries()) {
+      const nodes = await inParallel(some, REQUESTS_MAX, read);
+      for (const [index, node] of nodes.entries()) {
         const ref = some[index] ?? '';
         this.#mark(extentOf(ref), true);
         if (node === undefined) continue;
@@ -81,11 +82,11 @@ export class Marks {
         if (node.height > 0) {
           await this.#walk(store, node.values, visited, options);
         } else {
-          node.keys.forEach(
-            (key, row) =>
-              kindOf(key) === ROW.content &&
-              this.#mark(decodePiece(key, node.values[row] ?? '').extent, idOf(key) === ACCOUNTS),
-          );
+          node.keys.forEach((key, row) => {
+            if (kindOf(key) !== ROW.content) return;
+            const { extent } = decodePiece(key, node.values[row] ?? '');
+            this.#mark(extent, idOf(key) === ACCOUNTS);
+          });
         }
       }
     }
@@ -105,6 +106,7 @@ export class Marks {
     addRange(ranges, extent.offset, extent.offset + extent.bytes);
     this.#count += ranges.length / 2;
     if (this.#count <= this.marksMax || this.#packs.size === 1) return;
+
     const later = [...this.#packs.keys()].sort().slice(Math.ceil(this.#packs.size / 2));
     this.#to = later[0];
     for (const id of later) {

@@ -57,7 +57,11 @@ export async function createRepository(
   connect: Connect = connectNew,
   above?: string,
 ): Promise<void> {
-  if (above !== undefined && isDirectoryAddress(above)) (await connect({ ...options, address: above })).close();
+  if (above !== undefined && isDirectoryAddress(above)) {
+    // Connecting makes the directory.
+    const parent = await connect({ ...options, address: above });
+    parent.close();
+  }
   await withObjects(options, connect, (objects) => writeHeader(objects, header));
 }
 
@@ -65,12 +69,17 @@ export async function createRepository(
 export async function createSibling(options: RepositoryOptions, key: RepositoryKey, first: string): Promise<void> {
   const firstOptions = { ...options, address: first };
   const header = await withObjects(firstOptions, connectStore, (objects) =>
-    headerFor(partsOf(objects, options, key), key),
+    headerFor(dependenciesOf(objects, options, key), key),
   );
   await withObjects(options, connectNew, async (objects) => {
-    if (((await readHeader(objects))?.id ?? header.id) !== header.id || (await objects.list('log/')).length === 0) {
-      await writeHeader(objects, header);
+    const present = await readHeader(objects);
+    const isForeign = present !== undefined && present.id !== header.id;
+    if (!isForeign) {
+      const records = await objects.list('log/');
+      if (records.length > 0) return;
     }
+    // This refuses a foreign repository.
+    await writeHeader(objects, header);
   });
 }
 
@@ -98,7 +107,7 @@ export function storeRisks(options: RepositoryOptions): Promise<readonly Risk[]>
   return withObjects(options, connectStore, (objects) => objects.risks());
 }
 
-const partsOf = (
+const dependenciesOf = (
   objects: Objects,
   { clock, random, parityPercent }: RepositoryOptions,
   key: RepositoryKey,
@@ -106,9 +115,10 @@ const partsOf = (
 
 /** Returns the slot of the key in force, or undefined if the repository is not encrypted. */
 export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey): Promise<KeySlot | undefined> {
-  return withObjects(options, connectStore, async (objects) =>
-    (await headerFor(partsOf(objects, options, key), key)).slots.at(-1),
-  );
+  return withObjects(options, connectStore, async (objects) => {
+    const header = await headerFor(dependenciesOf(objects, options, key), key);
+    return header.slots.at(-1);
+  });
 }
 
 /** @param record stores the key with its new slot durably */
@@ -119,7 +129,9 @@ export function changeRepositoryKey(
   record: (key: RepositoryKey) => Promise<void>,
   connect: Connect = connectStore,
 ): ReturnType<typeof changeKey> {
-  return withObjects(options, connect, (objects) => changeKey(partsOf(objects, options, key), key, slotKey, record));
+  return withObjects(options, connect, (objects) =>
+    changeKey(dependenciesOf(objects, options, key), key, slotKey, record),
+  );
 }
 
 /**
@@ -134,19 +146,24 @@ export async function openRepository(
   const objects = await Objects.open(await connect(options), options);
   try {
     objects.outlastsOutages = true;
-    const newParts = (): RepositoryDependencies => partsOf(objects, options, key);
-    return storeOf(newParts, await headerFor(newParts(), key), key);
+    const newDependencies = (): RepositoryDependencies => dependenciesOf(objects, options, key);
+    return repositoryOf(newDependencies, await headerFor(newDependencies(), key), key);
   } catch (thrown) {
     objects.close();
     throw thrown;
   }
 }
 
-function storeOf(newParts: () => RepositoryDependencies, header: RepositoryHeader, key: RepositoryKey): Repository {
-  const store = newParts();
+function repositoryOf(
+  newDependencies: () => RepositoryDependencies,
+  header: RepositoryHeader,
+  key: RepositoryKey,
+): Repository {
+  const store = newDependencies();
   const { objects, log, rethrow } = store;
   const manifestOf = async ({ number, state }: Point): Promise<Manifest> => {
-    const manifest = (await log.load()).points.get(number);
+    const { points } = await log.load();
+    const manifest = points.get(number);
     if (manifest?.transfer.target.id !== state.id) {
       throw objects.failure('ENOENT', `the backup no longer has the point in time "${state.name}"`);
     }
@@ -157,7 +174,10 @@ function storeOf(newParts: () => RepositoryDependencies, header: RepositoryHeade
   return {
     traffic: objects.traffic,
     suspects: store.packs.suspects,
-    points: async () => [...(await log.load()).points].map(([number, manifest]) => pointOf(number, manifest)),
+    async points() {
+      const { points } = await log.load();
+      return [...points].map(([number, manifest]) => pointOf(number, manifest));
+    },
     async unreadablePoints() {
       const state = await log.load();
       return expectedPoints(state).filter((number) => !state.points.has(number));
@@ -170,18 +190,22 @@ function storeOf(newParts: () => RepositoryDependencies, header: RepositoryHeade
     },
     outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
     async readFile(number, file) {
-      const tree = (manifests ??= (await log.load()).points).get(number)?.tree;
-      return tree && readFileRange(store, tree, file).catch(rethrow).catch(ignoreDamage);
+      manifests ??= (await log.load()).points;
+      const tree = manifests.get(number)?.tree;
+      if (tree === undefined) return undefined;
+      return readFileRange(store, tree, file).catch(rethrow).catch(ignoreDamage);
     },
     accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
     barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreFailure),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
-    check: (options = {}) =>
-      (check = new Check(newParts(), header, options)).run().catch((thrown: unknown) => {
+    check(options = {}) {
+      check = new Check(newDependencies(), header, options);
+      return check.run().catch((thrown: unknown) => {
         check = undefined;
         return rethrow(thrown);
-      }),
+      });
+    },
     findings: async () => check?.findings(),
     risks: () => objects.risks(),
     close: () => objects.close(),

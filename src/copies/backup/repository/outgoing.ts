@@ -56,12 +56,8 @@ export async function openOutgoing(
   // Without its root, nothing of a point is left.
   await store.trees.node(tree.root);
   const isEstimated = path.length === 0 && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
-  return new StoreOutgoing(
-    store,
-    await select(store, tree, path),
-    transferOf(transfer, path),
-    isEstimated ? tree : undefined,
-  );
+  const selection = await select(store, tree, path);
+  return new StoreOutgoing(store, selection, transferOf(transfer, path), isEstimated ? tree : undefined);
 }
 
 export async function readAccounts(
@@ -70,11 +66,8 @@ export async function readAccounts(
 ): Promise<Buffer | undefined> {
   if (!hasAccounts) return undefined;
   const pieces: Buffer[] = [];
-  for await (const [key, value] of store.trees.rows(
-    tree.root,
-    rowKey(ACCOUNTS, ROW.content),
-    rowKey(ACCOUNTS, ROW.content + 1),
-  )) {
+  const rows = store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.content), rowKey(ACCOUNTS, ROW.content + 1));
+  for await (const [key, value] of rows) {
     const { extent } = decodePiece(key, value);
     if (extent !== undefined) pieces.push(await store.packs.readCached(extent));
   }
@@ -83,11 +76,8 @@ export async function readAccounts(
 
 export async function readDefinitions(store: RepositoryDependencies, { tree }: Manifest): Promise<Buffer | undefined> {
   const pieces: Buffer[] = [];
-  for await (const [, value] of store.trees.rows(
-    tree.root,
-    rowKey(ACCOUNTS, ROW.xattr),
-    rowKey(ACCOUNTS, ROW.xattr + 1),
-  )) {
+  const rows = store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.xattr), rowKey(ACCOUNTS, ROW.xattr + 1));
+  for await (const [, value] of rows) {
     pieces.push(Buffer.from(value, 'latin1'));
   }
   return pieces.length === 0 ? undefined : Buffer.concat(pieces);
@@ -117,7 +107,8 @@ class StoreOutgoing implements Outgoing {
         const fetched = this.#fetch(window);
         // The failure is thrown when the window's turn comes.
         fetched.catch(ignoreFailure);
-        if (ahead.push(fetched) > WINDOWS_AHEAD) yield* (await ahead.shift()) ?? [];
+        ahead.push(fetched);
+        if (ahead.length > WINDOWS_AHEAD) yield* (await ahead.shift()) ?? [];
       }
       while (ahead.length > 0) yield* (await ahead.shift()) ?? [];
     } catch (thrown) {
@@ -139,11 +130,7 @@ class StoreOutgoing implements Outgoing {
     let bytes = 0;
     for await (const steps of walk.steps()) {
       for (const step of mayShare ? steps.flatMap(shared) : steps) {
-        for (const part of 'offset' in step
-          ? divide(step, resumption.contentOffset)
-          : resumption.needs(step)
-            ? [step]
-            : []) {
+        for (const part of lackingParts(step, resumption)) {
           window.push(part);
           bytes += bytesOf(part);
           if (bytes < READ_BYTES && window.length < WINDOW_CHANGES) continue;
@@ -159,13 +146,15 @@ class StoreOutgoing implements Outgoing {
 
   /** Returns the changes of a window in batches. */
   async #fetch(window: readonly Step[]): Promise<Change[][]> {
-    const found = await this.store.packs.readAll(
-      window.flatMap((step) => (step.kind === 'piece' && step.extent) || []),
-    );
+    const extents = window.flatMap((step) => (step.kind === 'piece' ? (step.extent ?? []) : []));
+    const found = await this.store.packs.readAll(extents);
     const batches: Change[][] = [];
     let bytes = Infinity;
     for (const step of window) {
-      if (bytes >= CHANGE_DATA_BYTES_MAX) [batches[batches.length], bytes] = [[], 0];
+      if (bytes >= CHANGE_DATA_BYTES_MAX) {
+        batches.push([]);
+        bytes = 0;
+      }
       bytes += CHANGE_BYTES + bytesOf(step);
       if (step.kind !== 'piece') batches.at(-1)?.push(step);
       else batches.at(-1)?.push(...contentOf(step, step.extent && found.get(step.extent)));
@@ -205,6 +194,12 @@ function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = [
   }
   if (at < offset + bytes) changes.push({ kind: 'lost', offset: at, bytes: offset + bytes - at });
   return changes;
+}
+
+/** Returns what the receiver lacks of a step. It must see every step, in order. */
+function lackingParts(step: Step, resumption: Resumption): Step[] {
+  if ('offset' in step) return divide(step, resumption.contentOffset);
+  return resumption.needs(step) ? [step] : [];
 }
 
 function divide(piece: Extract<Step, { offset: number }>, from: number): Step[] {

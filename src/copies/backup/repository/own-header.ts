@@ -40,10 +40,10 @@ export async function headerFor(
   const current = await currentHeader(objects, sealer);
   // A copy of the repository from before a change of the key must not bring the old key back unnoticed.
   if (current !== undefined) {
-    return key.slot !== undefined && key.slot.number > revisionOf(current)
-      ? headerWith(store, key, [key.slot])
-      : current;
+    if (key.slot === undefined || key.slot.number <= revisionOf(current)) return current;
+    return headerWith(store, key, [key.slot]);
   }
+
   const slots = key.slot === undefined ? [] : [key.slot];
   const canReplace = slots.length > 0 || key.master === undefined || !needsSlot;
   if (canReplace && (await log.load()).points.size > 0) return headerWith(store, key, slots);
@@ -55,6 +55,7 @@ export async function headerFor(
       'Mount the disk. Nothing was written.',
     );
   }
+
   if (other === undefined) {
     throw objects.failure('ENOENT', 'there is no backup at this address', 'Check the bucket and the prefix.');
   }
@@ -91,27 +92,31 @@ export async function changeKey(
   const { objects, sealer } = store;
   const old = await headerFor(store, key, false);
   await finishKeyChange(store, key, old);
-  if (((await readHeader(objects).catch(ignoreFailure))?.slots.length ?? 0) >= KEY_SLOTS_MAX) {
+  const present = await readHeader(objects).catch(ignoreFailure);
+  if (present !== undefined && present.slots.length >= KEY_SLOTS_MAX) {
     throw objects.failure(
       'E2BIG',
       `the repository still holds ${KEY_SLOTS_MAX} keys`,
       'Wait until their retention ends, or allow deleting.',
     );
   }
+
   const keys = new PoolKeys(Buffer.from(must(key.master, 'the repository is encrypted'), 'hex'));
   const slot = wrapSlot(store, keys, key.store, { ...slotKey, number: revisionOf(old) + 1, kind: 'key-file' });
   const header = headerWith(store, key, [slot]);
   await repairHeader(objects, header);
-  if (
-    (await headerProblems(objects, header)).length > 0 ||
-    (await currentHeader(objects, sealer))?.keyCheck !== header.keyCheck
-  ) {
+
+  const problems = await headerProblems(objects, header);
+  const readBack = problems.length === 0 ? await currentHeader(objects, sealer) : undefined;
+  if (readBack?.keyCheck !== header.keyCheck) {
     throw objects.failure(
       'EIO',
       'the header with the new key does not read back',
       'Keep both keys, and run the command again.',
     );
   }
+
   await record({ ...key, slot });
-  return { slot, oldKeyOpens: (await removeEarlierHeaders(objects, header).catch(ignoreFailure)) !== true };
+  const areRemoved = await removeEarlierHeaders(objects, header).catch(ignoreFailure);
+  return { slot, oldKeyOpens: areRemoved !== true };
 }

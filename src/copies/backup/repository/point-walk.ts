@@ -46,6 +46,7 @@ export async function select(
     if (selection.only !== undefined) {
       throw store.objects.failure('ENOTDIR', `${shown(depth)} is not a directory in this point in time`);
     }
+
     const key = rows.nameKey(selection.top, name);
     const [value] = (await store.trees.page(root, key, `${key}\0`)).values;
     const found = value === undefined ? undefined : rows.decodeLink(key, value);
@@ -56,9 +57,9 @@ export async function select(
         'Give a path from the top of the backup.',
       );
     }
-    const { mode } = rows.decodeAttributes(
-      (await store.trees.page(root, rowKey(found.id, ROW.attributes), rowKey(found.id, ROW.linked))).values[0] ?? '',
-    );
+
+    const page = await store.trees.page(root, rowKey(found.id, ROW.attributes), rowKey(found.id, ROW.linked));
+    const { mode } = rows.decodeAttributes(page.values[0] ?? '');
     selection = isDirectory(mode) ? { root, top: found.id, isPart: true } : { ...selection, only: found };
   }
   return selection;
@@ -118,11 +119,9 @@ export class PointWalk {
   /** Adds the file whose steps were yielded last to `missing`. */
   noteMissing(range?: MissingFile['range']): void {
     const place = this.#place;
-    this.missing.add({
-      path: this.#path,
-      ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }),
-      range,
-    });
+    const path = this.#path;
+    if (place.kind === 'version') this.missing.add({ path, version: { key: place.key, id: place.version }, range });
+    else this.missing.add({ path, range });
   }
 
   get #path(): readonly string[] {
@@ -155,6 +154,7 @@ export class PointWalk {
         links.push(...page.keys.map((key, at) => rows.decodeLink(key, page.values[at] ?? '')));
         from = page.next;
       }
+
       if (from !== undefined) stack.push({ ...directory, from });
       const pages = await this.#firstPages(links);
       const directories: Directory[] = [];
@@ -188,6 +188,7 @@ export class PointWalk {
         if (rows.kindOf(key) === ROW.name || rows.kindOf(key) === ROW.attributes) all.add(rows.idOf(key));
       }
     }
+
     for (const id of all) {
       if (id === top || named.has(id)) continue;
       const place = { kind: 'name', parent: top, name } as const;
@@ -197,12 +198,8 @@ export class PointWalk {
       }
       this.#seen.add(NAMELESS);
       this.#above = [name];
-      yield* this.#node(
-        id,
-        { kind: 'name', parent: NAMELESS, name: String(id) },
-        await ownRows(store, root, id),
-        stack,
-      );
+      const firstPage = await ownRows(store, root, id);
+      yield* this.#node(id, { kind: 'name', parent: NAMELESS, name: String(id) }, firstPage, stack);
       yield* this.#below(stack);
     }
   }
@@ -213,16 +210,13 @@ export class PointWalk {
    */
   async #firstPages(links: readonly Link[]): Promise<Map<NodeId, Page>> {
     const pages = new Map<NodeId, Page>();
-    await inParallel(
-      links.map(({ id }) => id).sort((a, b) => a - b),
-      REQUESTS_MAX,
-      async (id) => {
-        if (id === 0) return;
-        const page = await ownRows(this.store, this.selection.root, id);
-        if (page.values.every((value) => value.length <= TREE_NODE_BYTES)) pages.set(id, page);
-        if (pages.size % 64 === 0) await this.store.pause();
-      },
-    );
+    const ids = links.map(({ id }) => id).sort((a, b) => a - b);
+    await inParallel(ids, REQUESTS_MAX, async (id) => {
+      if (id === 0) return;
+      const page = await ownRows(this.store, this.selection.root, id);
+      if (page.values.every((value) => value.length <= TREE_NODE_BYTES)) pages.set(id, page);
+      if (pages.size % 64 === 0) await this.store.pause();
+    });
     return pages;
   }
 
@@ -237,14 +231,12 @@ export class PointWalk {
       }
       return attributes;
     }
+
     if (!isDamaged) throw new DecodeError('a link has no file');
     this.noteMissing();
     this.#damaged.add(id);
-    for await (const page of this.store.trees.readablePages(
-      this.selection.root,
-      rowKey(id, ROW.name),
-      rowKey(id, ROW.end),
-    )) {
+    const entryPages = this.store.trees.readablePages(this.selection.root, rowKey(id, ROW.name), rowKey(id, ROW.end));
+    for await (const page of entryPages) {
       if (page.keys.length > 0) return CLOSED_DIRECTORY;
     }
     return id === this.selection.top ? CLOSED_DIRECTORY : undefined;
@@ -256,6 +248,7 @@ export class PointWalk {
     this.#place = place;
     const attributes = await this.#attributesOf(id, first);
     if (attributes === undefined) return;
+
     const isFolder = isDirectory(attributes.mode);
     // The row that says whether the node has several links may begin the next leaf.
     const hasLinks = !isFolder && only === undefined && rows.kindOf(first.keys[1] ?? first.next ?? '') === ROW.linked;
@@ -267,6 +260,7 @@ export class PointWalk {
     }
     if (isFolder || hasLinks) this.#seen.add(id);
     if (isFolder) directories.push({ id, path: this.#path });
+
     let page = first;
     let end = 0;
     let hasGap = false;
@@ -281,21 +275,24 @@ export class PointWalk {
       hasGap ||= page.isDamaged === true;
       if (hasGap) this.#noteDamage(id);
       for (const [at, key] of page.keys.entries()) {
-        const [kind, value = ''] = [rows.kindOf(key), page.values[at]];
+        const kind = rows.kindOf(key);
+        const value = page.values[at] ?? '';
         if (kind === ROW.xattr) {
           steps.push({ kind: 'xattr', name: rows.xattrName(key), value: Buffer.from(value, 'latin1') });
         } else if (kind === ROW.bucket && only === undefined) {
           steps.push({ kind: 'bucket', id, bucket: rows.decodeBucket(value) });
-          Object.assign(directories.at(-1) ?? {}, { isBucket: true });
+          const directory = directories.at(-1);
+          if (directory !== undefined) directory.isBucket = true;
         } else if (kind === ROW.content) {
           const piece = rows.decodePiece(key, value);
           endGap(piece.offset);
-          if (piece.offset < end || (end = piece.offset + piece.bytes) > attributes.size) {
-            throw new DecodeError('invalid range of a file');
-          }
+          const pieceEnd = piece.offset + piece.bytes;
+          if (piece.offset < end || pieceEnd > attributes.size) throw new DecodeError('invalid range of a file');
+          end = pieceEnd;
           steps.push({ kind: 'piece', ...piece });
         }
       }
+
       if (page.next === undefined) endGap(attributes.size);
       yield steps;
       await this.store.pause();

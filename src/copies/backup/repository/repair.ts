@@ -77,15 +77,17 @@ export class Repair {
       for await (const { keys, values } of this.store.trees.readablePages(root)) {
         await this.store.pause();
         for (const [at, key] of keys.entries()) {
-          const { extent, offset = 0 } = kindOf(key) === ROW.content ? decodePiece(key, values[at] ?? '') : {};
-          if (
-            extent !== undefined &&
-            found.get(extent.pack)?.push({ extent, file: idOf(key), offset, read }) !== undefined
-          ) {
-            count++;
-          }
+          if (kindOf(key) !== ROW.content) continue;
+          const { extent, offset } = decodePiece(key, values[at] ?? '');
+          if (extent === undefined) continue;
+          const originals = found.get(extent.pack);
+          if (originals === undefined) continue;
+          originals.push({ extent, file: idOf(key), offset, read });
+          count++;
         }
-        for (const id of count > REPAIR_PIECES_MAX ? ids.slice(Math.ceil(found.size / 2), found.size) : []) {
+        if (count <= REPAIR_PIECES_MAX) continue;
+        const postponed = ids.slice(Math.ceil(found.size / 2), found.size);
+        for (const id of postponed) {
           count -= found.get(id)?.length ?? 0;
           found.delete(id);
         }
@@ -97,13 +99,16 @@ export class Repair {
   async #repair(id: PackId, originals: Original[]): Promise<Repaired> {
     const { packs, objects, sealer } = this.store;
     const { marks, mayDelete, retainedUntilSeconds } = this.options;
-    const [needed = [], copies] = [marks.packs.get(id), marks.copiesOf(id)];
+    const needed = marks.packs.get(id) ?? [];
+    const copies = marks.copiesOf(id);
     packs.forget(id);
+
     const generations = await packs.inspectAll(id);
     const readable: number[] = [];
     for (const each of generations) {
       for (const [start, end] of eachRange(each.readable)) addRange(readable, start, end);
     }
+
     const lacking = subtract(needed, readable);
     const builder = new PackBuilder(sealer, generations.find(({ pack }) => pack)?.pack?.frameBytes);
     const ranges: number[] = [];
@@ -113,37 +118,39 @@ export class Repair {
       return builder.room();
     };
     const copyUpTo = async (end: number): Promise<void> => {
-      for (const extents of readsOf(id, subtract(subtract(readable, ranges), [end, Infinity]))) {
+      const uncopied = subtract(readable, ranges);
+      for (const extents of readsOf(id, subtract(uncopied, [end, Infinity]))) {
         for (const extent of extents) {
           for (const { offset, data } of await packs.salvage(generations, extent)) await append(offset, data);
         }
       }
     };
     for (const { extent, file, offset, read } of originals.sort((a, b) => a.extent.offset - b.extent.offset)) {
-      const gaps = subtract(subtract([extent.offset, extent.offset + extent.bytes], readable), [
-        -1,
-        ranges.at(-1) ?? 0,
-      ]);
+      const unreadable = subtract([extent.offset, extent.offset + extent.bytes], readable);
+      const appendedEnd = ranges.at(-1) ?? 0;
+      const gaps = subtract(unreadable, [-1, appendedEnd]);
       for (const gap of [...readsOf(id, gaps)].flat()) {
         const data = await read(file, offset + gap.offset - extent.offset, gap.bytes);
         if (data !== undefined) await copyUpTo(gap.offset).then(() => append(gap.offset, data));
       }
     }
+
     await copyUpTo(Number.MAX_SAFE_INTEGER);
     const left = subtract(needed, ranges);
     const sound = generations
       .slice(-copies)
       .filter((each) => each.isIntact && coversAll(each.readable, subtract(needed, left)));
     if (ranges.length === 0 || sound.length === copies) return { lacking, isRewritten: false };
+
     const failure = await objects.tryToWrite(async () => {
       const first = (generations.at(-1)?.object.generation ?? 0) + 1;
       await builder.upload(this.store, id, ranges, { first, copies });
-      const written = (await packs.generationsOf(id)).filter(({ generation }) => generation >= first);
+      const listed = await packs.generationsOf(id);
+      const written = listed.filter(({ generation }) => generation >= first);
       if (written.length < copies) throw objects.unlisted(`the repaired pack ${id}`);
       for (const object of written) {
-        if (!(await packs.inspect(object)).isIntact) {
-          throw objects.damage(object.key, 'does not read back as it was written');
-        }
+        const { isIntact } = await packs.inspect(object);
+        if (!isIntact) throw objects.damage(object.key, 'does not read back as it was written');
         if (retainedUntilSeconds > this.store.clock.now().seconds) await objects.retain(object, retainedUntilSeconds);
       }
     });

@@ -19,14 +19,16 @@ export async function currentGenerations(
   { id, generations }: ListedPack,
   marks: Marks,
 ): Promise<readonly PackObject[]> {
-  const [needed = [], copies, current] = [marks.packs.get(id), marks.copiesOf(id), [] as PackObject[]];
-  for (const generation of generations.length > copies ? generations.toReversed() : []) {
-    if (
-      coversAll((await packs.tryToOpen(generation))?.ranges ?? [], needed) &&
-      current.unshift(generation) === copies
-    ) {
-      return current;
-    }
+  const needed = marks.packs.get(id) ?? [];
+  const copies = marks.copiesOf(id);
+  if (generations.length <= copies) return generations;
+
+  const current: PackObject[] = [];
+  for (const generation of generations.toReversed()) {
+    const pack = await packs.tryToOpen(generation);
+    if (!coversAll(pack?.ranges ?? [], needed)) continue;
+    current.unshift(generation);
+    if (current.length === copies) return current;
   }
   return generations;
 }
@@ -51,14 +53,12 @@ export async function retainPoint(
   for (const header of await headerObjects(objects, store.sealer)) await objects.retain(header, untilSeconds);
   if (isKnown) {
     for await (const page of objects.pages('packs/')) {
-      await inParallel(
-        page.filter(({ key }) => key >= runPrefix(run)),
-        REQUESTS_MAX,
-        (pack) => objects.retain(pack, knownSeconds),
-      );
+      const newPacks = page.filter(({ key }) => key >= runPrefix(run));
+      await inParallel(newPacks, REQUESTS_MAX, (pack) => objects.retain(pack, knownSeconds));
     }
     return knownSeconds;
   }
+
   for await (const marks of Marks.passes(store, [root])) {
     for await (const page of listPacks(objects)) {
       await inParallel(page, REQUESTS_MAX, async (pack) => {

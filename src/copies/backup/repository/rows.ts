@@ -93,7 +93,8 @@ export const decodeBucket = (value: string): CarriedBucket => getBucket(readerOf
 export const pieceKey = (id: NodeId, end: number): string => rowKey(id, ROW.content, numberText(end));
 
 export function encodePiece({ bytes, extent }: Piece): string {
-  return textOf(extent === undefined ? scratch.reset().u8(0).varint(bytes) : putExtent(scratch.reset().u8(1), extent));
+  if (extent === undefined) return textOf(scratch.reset().u8(0).varint(bytes));
+  return textOf(putExtent(scratch.reset().u8(1), extent));
 }
 
 export function decodePiece(key: string, value: string): Piece {
@@ -130,7 +131,8 @@ export function linkKey({ place }: Link): string {
 export function encodeLink({ id, place, deleted }: Link): string {
   scratch.reset().varint(id);
   if (place.kind === 'version') scratch.varint(place.version);
-  return textOf(deleted === undefined ? scratch : scratch.varint(deleted.seconds).varint(deleted.nanoseconds));
+  if (deleted !== undefined) scratch.varint(deleted.seconds).varint(deleted.nanoseconds);
+  return textOf(scratch);
 }
 
 export function decodeLink(key: string, value: string): Link {
@@ -139,6 +141,7 @@ export function decodeLink(key: string, value: string): Link {
   const reader = readerOf(value);
   const id = reader.varint();
   if (kindOf(key) === ROW.name) return { id, place: { kind: 'name', parent: directory, name: rest } };
+
   const order = numberAt(key, key.length - NUMBER_BYTES);
   const place = {
     kind: 'version',

@@ -24,7 +24,8 @@ export class SharedPieces {
   add(node: NodeId, piece: Piece): void {
     const own = this.#unmerged.get(node);
     if (own === undefined) {
-      return void this.#unmerged.set(node, { pieces: [piece], ends: [piece.offset + piece.bytes] });
+      this.#unmerged.set(node, { pieces: [piece], ends: [piece.offset + piece.bytes] });
+      return;
     }
     own.pieces.push(piece);
     own.ends.push(piece.offset + piece.bytes);
@@ -39,13 +40,15 @@ export class SharedPieces {
   async at({ node, from, offset, bytes, inBase }: ShareChange, start: number): Promise<Piece | undefined> {
     const at = from + start - offset;
     const own = inBase === undefined ? this.#unmerged.get(node) : undefined;
-    const piece =
-      own !== undefined && at >= (own.pieces[0]?.offset ?? 0)
-        ? own.pieces[rank(own.ends, at)]
-        : await this.#stored(inBase === undefined ? await this.merged() : this.baseRoot, node, at);
-    return piece === undefined || piece.offset > at
-      ? undefined
-      : { ...slicePiece(piece, at, from + bytes), offset: start };
+    let piece: Piece | undefined;
+    if (own !== undefined && at >= (own.pieces[0]?.offset ?? 0)) {
+      piece = own.pieces[rank(own.ends, at)];
+    } else {
+      const root = inBase === undefined ? await this.merged() : this.baseRoot;
+      piece = await this.#stored(root, node, at);
+    }
+    if (piece === undefined || piece.offset > at) return undefined;
+    return { ...slicePiece(piece, at, from + bytes), offset: start };
   }
 
   async #stored(root: NodeRef, node: NodeId, at: number): Promise<Piece | undefined> {

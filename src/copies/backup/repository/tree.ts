@@ -54,6 +54,17 @@ export const extentOf = (ref: NodeRef): Extent => getExtent(new ByteReader(Buffe
 const isSame = (a: readonly string[], b: readonly string[]): boolean =>
   a.length === b.length && a.every((each, at) => each === b[at]);
 
+/** Encodes the two lengths in two and three bytes, the lowest byte first. */
+function itemHead(keyBytes: number, valueBytes: number): string {
+  return String.fromCharCode(
+    keyBytes & 0xff,
+    keyBytes >> 8,
+    valueBytes & 0xff,
+    (valueBytes >> 8) & 0xff,
+    valueBytes >> 16,
+  );
+}
+
 /** @throws DecodeError */
 function decodeNode(content: Buffer): TreeNode {
   const reader = new ByteReader(content);
@@ -108,6 +119,7 @@ export class Trees {
         const end = countBelow(node.keys, to);
         return { keys: node.keys.slice(start, end), values: node.values.slice(start, end), next };
       }
+
       const at = Math.max(1, rank(node.keys, from));
       if ((node.keys[at] ?? to) < to) next = node.keys[at];
       ref = node.values[at - 1] ?? '';
@@ -190,9 +202,13 @@ export class TreeMerge {
       const oldKey = keys[old];
       const editKey = edit < end ? this.#keys[edit] : undefined;
       const key = oldKey === undefined || (editKey !== undefined && editKey < oldKey) ? (editKey ?? '') : oldKey;
-      const before = key === oldKey ? values[old++] : undefined;
+      const before = key === oldKey ? values[old] : undefined;
+      if (key === oldKey) old++;
       if (key === editKey) edit++;
-      const after = key === editKey ? this.edits.rows.get(key) : this.#isCleared(key) ? undefined : before;
+
+      let after = before;
+      if (key === editKey) after = this.edits.rows.get(key);
+      else if (this.#isCleared(key)) after = undefined;
       if (before !== undefined && before !== after) this.onRow(key, before, -1);
       if (after === undefined) continue;
       if (before !== after) this.onRow(key, after, 1);
@@ -210,12 +226,13 @@ export class TreeMerge {
       to: keys[at + 1] ?? to,
     }));
     const merged = new Map<number, Items | undefined>();
-    await inParallel(
-      children.filter((child) => this.#touches(child.from, child.to)),
-      MERGE_WIDTH,
-      async (child) =>
-        merged.set(child.at, await this.#merge(await this.store.trees.node(child.ref), child.from, child.to)),
-    );
+    const touched = children.filter((child) => this.#touches(child.from, child.to));
+    await inParallel(touched, MERGE_WIDTH, async (child) => {
+      const node = await this.store.trees.node(child.ref);
+      const changed = await this.#merge(node, child.from, child.to);
+      merged.set(child.at, changed);
+    });
+
     const items: Items = { keys: [], values: [] };
     const neighbours: Items[] = [];
     const writeNeighbours = (): Promise<void> => {
@@ -248,31 +265,22 @@ export class TreeMerge {
     for (let at = 0; at < keys.length;) {
       const first = at;
       const parts = [String.fromCharCode(height)];
-      for (let bytes = 0; at < keys.length; bytes += bytesOf(at++)) {
-        if (at - first >= (height === 0 ? 1 : BRANCH_ITEMS_MIN) && (bytes >= aim || bytesOf(at) > TREE_NODE_BYTES)) {
-          break;
-        }
-        const [key = '', value = ''] = [keys[at], values[at]];
-        const keyBytes = key.length;
-        const valueBytes = value.length;
-        parts.push(
-          String.fromCharCode(
-            keyBytes & 0xff,
-            keyBytes >> 8,
-            valueBytes & 0xff,
-            (valueBytes >> 8) & 0xff,
-            valueBytes >> 16,
-          ),
-          key,
-          value,
-        );
+      const itemsMin = height === 0 ? 1 : BRANCH_ITEMS_MIN;
+      let bytes = 0;
+      while (at < keys.length) {
+        const isFull = bytes >= aim || bytesOf(at) > TREE_NODE_BYTES;
+        if (isFull && at - first >= itemsMin) break;
+        const key = keys[at] ?? '';
+        const value = values[at] ?? '';
+        parts.push(itemHead(key.length, value.length), key, value);
+        bytes += bytesOf(at);
+        at++;
       }
+
       above.keys.push(keys[first] ?? '');
-      above.values.push(
-        putExtent(this.#scratch.reset(), this.writer.append(Buffer.from(parts.join(''), 'latin1')))
-          .view()
-          .toString('latin1'),
-      );
+      const extent = this.writer.append(Buffer.from(parts.join(''), 'latin1'));
+      const ref = putExtent(this.#scratch.reset(), extent).view().toString('latin1');
+      above.values.push(ref);
       await this.writer.room();
       await this.store.pause();
     }

@@ -28,12 +28,15 @@ export function parseSshAddress(text: string): SshAddress {
     refuse('EINVAL', `the ssh address ${reason}`, 'Write ssh://HOST/POOL/DIR, or ssh://USER@HOST:PORT/POOL/DIR.');
   if (!isSshAddress(text)) invalid('must begin with "ssh://"');
   if (text.length > ADDRESS_CHARACTERS_MAX || /\p{Cc}/u.test(text)) invalid('is too long, or has a control character');
+
   const [authority = '', ...names] = text.slice('ssh://'.length).split('/');
   if (/:.*@/.test(authority)) invalid('must not contain a password');
   const [, user, name, ip, port] = AUTHORITY.exec(authority) ?? [];
   const host = name ?? ip ?? invalid('has an invalid user, host or port');
   if (port !== undefined && (Number(port) < 1 || Number(port) > 65_535)) invalid('has an invalid port');
-  const [pool = invalid('names no pool'), ...path] = names.filter((each) => each !== '' && each !== '.');
+
+  const [pool, ...path] = names.filter((each) => each !== '' && each !== '.');
+  if (pool === undefined) return invalid('names no pool');
   // The other machine's shell sees this word.
   if (!/^[A-Za-z\d][\w.-]{0,62}$/.test(pool)) invalid('has an invalid name of a pool');
   if (path.includes('..')) invalid('must not contain ".."');
@@ -44,6 +47,8 @@ export function parseSshAddress(text: string): SshAddress {
 }
 
 export function formatSshAddress({ user, host, port, pool, path }: SshAddress): string {
-  const authority = `${user === undefined ? '' : `${user}@`}${host.includes(':') ? `[${host}]` : host}${port === undefined ? '' : `:${port}`}`;
+  let authority = host.includes(':') ? `[${host}]` : host;
+  if (user !== undefined) authority = `${user}@${authority}`;
+  if (port !== undefined) authority = `${authority}:${port}`;
   return `ssh://${[authority, pool, ...path].join('/')}`;
 }

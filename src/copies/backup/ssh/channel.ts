@@ -74,8 +74,9 @@ export class Channel<In extends object, Out extends object> {
     while (this.#dataLeft === 0) {
       const kind = (await this.#next(1))?.[0];
       if (kind === undefined) return undefined;
-      const bytes =
-        kind === MESSAGE || kind === DATA ? (await this.#exactly(PREFIX_BYTES - 1)).readUInt32LE() : Infinity;
+      if (kind !== MESSAGE && kind !== DATA) this.#refuseText(kind);
+      const lengthField = await this.#exactly(PREFIX_BYTES - 1);
+      const bytes = lengthField.readUInt32LE();
       if (kind === DATA) this.#dataLeft = bytes;
       else if (bytes <= MESSAGE_BYTES_MAX) return this.#parse(await this.#exactly(bytes));
       else this.#refuseText(kind);
@@ -86,13 +87,12 @@ export class Channel<In extends object, Out extends object> {
   }
 
   #refuseText(first: number): never {
-    const [line = ''] = Buffer.concat([Buffer.of(first), ...this.input.take(QUOTED_BYTES_MAX)])
-      .toString()
-      .trim()
-      .split(/[\p{Cc}\uFFFD]/u);
+    const printed = Buffer.concat([Buffer.of(first), ...this.input.take(QUOTED_BYTES_MAX)]).toString();
+    const [line = ''] = printed.trim().split(/[\p{Cc}\uFFFD]/u);
+    const quotation = line === '' ? '' : `: it has printed "${line}"`;
     refuse(
       'EPROTO',
-      `the other machine does not speak the protocol of "ostraka backup"${line === '' ? '' : `: it has printed "${line}"`}`,
+      `the other machine does not speak the protocol of "ostraka backup"${quotation}`,
       'Make sure that its login scripts print nothing when ssh runs a command.',
     );
   }
@@ -104,18 +104,22 @@ export class Channel<In extends object, Out extends object> {
 
   async #exactly(bytes: number): Promise<Buffer> {
     const whole = Buffer.alloc(bytes);
-    for (let at = 0; at < bytes;) at += ((await this.#next(bytes - at)) ?? connectionLost()).copy(whole, at);
+    for (let at = 0; at < bytes;) {
+      const piece = (await this.#next(bytes - at)) ?? connectionLost();
+      at += piece.copy(whole, at);
+    }
     return whole;
   }
 
   async #next(bytesMax: number): Promise<Buffer | undefined> {
     const { input, clock } = this;
     if (input.bytes > 0) return (await input.next(bytesMax)).value;
-    const silent = (): void =>
+    const onSilence = (): void =>
       input.fail(
         new OperatingError('ETIMEDOUT', `the other machine has sent nothing for ${SILENCE_MS / 1000} seconds`),
       );
-    return (await input.next(bytesMax).finally(limitWait(clock, SILENCE_MS, silent))).value;
+    const next = await input.next(bytesMax).finally(limitWait(clock, SILENCE_MS, onSilence));
+    return next.value;
   }
 }
 

@@ -106,7 +106,11 @@ export class Session {
   }
 
   async readFile(state: Uuid, file: MissingFile): Promise<FileRange | undefined> {
-    if (!(this.#isExtended ??= (await this.hello()).isExtended)) {
+    if (this.#isExtended === undefined) {
+      const hello = await this.hello();
+      this.#isExtended = hello.isExtended;
+    }
+    if (!this.#isExtended) {
       refuse('ENOTSUP', `${this.address.host} cannot send single ranges of files`, 'Upgrade Ostraka there.');
     }
     const { found } = await this.#ask({ kind: 'read', state, file }, protocol.readSchema);
@@ -156,9 +160,9 @@ export class Session {
       const reply = (await this.#channel.read()) ?? connectionLost();
       if (Buffer.isBuffer(reply) || reply.kind === 'answer') return reply;
       if (reply.kind === 'error') {
-        const { code } = asOperatingError(
-          Object.assign(new Error(), { code: /^E[A-Z\d]+$/.test(reply.code) ? reply.code : 'EIO' }),
-        );
+        // A code that this machine does not know becomes EIO.
+        const remoteCode = /^E[A-Z\d]+$/.test(reply.code) ? reply.code : 'EIO';
+        const { code } = asOperatingError(Object.assign(new Error(), { code: remoteCode }));
         throw new OperatingError(code, `${this.address.host}: ${reply.message}`, { hint: reply.hint });
       }
       if (!this.#isUploading) this.options.onProgress?.(reply.progress);

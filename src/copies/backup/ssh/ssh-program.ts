@@ -43,20 +43,17 @@ const EXIT_MS = 10_000;
 const DRAIN_MS = 1000;
 
 export function sshArguments({ user, host, port, pool }: SshAddress): string[] {
-  const place = [...(user === undefined ? [] : ['-l', user]), ...(port === undefined ? [] : ['-p', String(port)])];
-  return [
-    '-T',
-    '-x',
-    '-a',
-    ...OPTIONS.flatMap((option) => ['-o', option]),
-    ...place,
-    '--',
-    host,
-    `ostraka backup serve ${pool}`,
-  ];
+  const words = ['-T', '-x', '-a'];
+  for (const option of OPTIONS) words.push('-o', option);
+  if (user !== undefined) words.push('-l', user);
+  if (port !== undefined) words.push('-p', String(port));
+  return [...words, '--', host, `ostraka backup serve ${pool}`];
 }
 
-/** ssh exits with 255 if it cannot log in, but also if the link breaks or the other machine's command is killed. */
+/**
+ * Gives a failure of ssh its code. That takes the text of the error output, because the status is ambiguous: ssh exits
+ * with 255 if it cannot log in, but also if the link breaks or the other machine's command is killed.
+ */
 export function failureOf(
   { user, host, port }: SshAddress,
   status: number | string,
@@ -73,6 +70,7 @@ export function failureOf(
       hint: 'Install Ostraka there, on the PATH of an ssh session.',
     });
   }
+
   // The other machine's command has failed before the session or outside it, and has printed an error of its own.
   const [, message, hint] = /^ostraka: (.*)(?:[^]*^ +what to do: (.*))?/m.exec(errors) ?? [];
   if (message !== undefined) {
@@ -81,14 +79,14 @@ export function failureOf(
   if (status !== 255 || hasAnswered) {
     return new OperatingError('ECONNRESET', `the session with ${host} has ended: ${said}`);
   }
-  const login = `ssh ${port === undefined ? '' : `-p ${port} `}${user === undefined ? '' : `${user}@`}${host}`;
-  return new OperatingError(
-    /Permission denied|Host key/i.test(said) ? 'EACCES' : 'EHOSTUNREACH',
-    `ssh to ${host} has failed: ${said}`,
-    {
-      hint: `The user who runs the pool must be able to run "${login}" without any question or password.`,
-    },
-  );
+
+  const portOption = port === undefined ? '' : `-p ${port} `;
+  const account = user === undefined ? host : `${user}@${host}`;
+  const login = `ssh ${portOption}${account}`;
+  const code = /Permission denied|Host key/i.test(said) ? 'EACCES' : 'EHOSTUNREACH';
+  return new OperatingError(code, `ssh to ${host} has failed: ${said}`, {
+    hint: `The user who runs the pool must be able to run "${login}" without any question or password.`,
+  });
 }
 
 /** The daemon's thread has a raised priority, which its children would inherit. */
@@ -114,6 +112,7 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
   } catch (thrown) {
     throw asOperatingError(thrown);
   }
+
   const ended = new Promise<number | string | OperatingError>((resolve) => {
     child.on('error', (error) => {
       const { code, message } = asOperatingError(error);
@@ -127,6 +126,7 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
     child.kill('SIGKILL');
   };
   signal.addEventListener('abort', abort);
+
   let errors = '';
   let hasAnswered = false;
   input.watch(() => (hasAnswered ||= input.bytes > 0));
@@ -139,6 +139,7 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
       .on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
     void output.drain(child.stdin);
   }
+
   void Promise.all([ended, filled]).then(([end]) =>
     input.end(end instanceof OperatingError ? end : failureOf(address, end, errors, hasAnswered)),
   );

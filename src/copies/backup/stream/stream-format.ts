@@ -54,7 +54,10 @@ export class StreamWriter {
     let dataBytes = 0;
     for (const [at, change] of changes.entries()) {
       putChange(records, change);
-      if (change.kind === 'data') [data[data.length], dataBytes] = [change.data, dataBytes + change.bytes];
+      if (change.kind === 'data') {
+        data.push(change.data);
+        dataBytes += change.bytes;
+      }
       if (records.length < RECORDS_BYTES && dataBytes < DATA_BYTES && at < changes.length - 1) continue;
       pieces.push(...this.#frame('changes', records.view(), data.length === 1 ? data[0] : Buffer.concat(data)));
       records = new ByteWriter(4 * KiB);
@@ -76,10 +79,11 @@ export class StreamWriter {
   #frame(kind: FrameKind, records: Buffer, data: Buffer = Buffer.alloc(0)): Buffer[] {
     const prefix = new ByteWriter(PREFIX_BYTES)
       .u8(FRAME_KINDS.indexOf(kind))
-      .u64(this.#number++)
+      .u64(this.#number)
       .u32(records.length)
       .u32(data.length)
       .view();
+    this.#number++;
     this.#digest = checksum(this.#digest, prefix, records, data);
     return [prefix, records, data, this.#digest].filter(({ length }) => length > 0);
   }
@@ -112,12 +116,14 @@ export class StreamReader {
         throw new OperatingError('EBADMSG', 'the input is not a stream from "ostraka send"');
       }
     }
+
     const [version] = await this.#take(1);
     if (version !== PLAIN_VERSION && version !== SHARING_VERSION) {
       throw new OperatingError('ENOTSUP', `the stream has format version ${version ?? 0}`, {
         hint: 'Receive it with a newer release of Ostraka.',
       });
     }
+
     const { kind, records } = await this.#frame();
     const header = v.safeParse(v.pipe(text, v.parseJson(), headerSchema), records.toString());
     if (kind !== 'header' || !header.success) throw this.#altered('its header is invalid');
@@ -131,11 +137,13 @@ export class StreamReader {
     for (let frame = await this.#frame(); frame.kind !== 'end'; frame = await this.#frame()) {
       if (frame.kind === 'changes') {
         yield this.#decode(frame);
-      } else if (frame.kind === 'accounts' && (accountsBytes += frame.records.length + KiB) <= ACCOUNTS_BYTES_MAX) {
-        accounts.push(Buffer.from(frame.records));
-      } else {
+        continue;
+      }
+      accountsBytes += frame.records.length + KiB;
+      if (frame.kind !== 'accounts' || accountsBytes > ACCOUNTS_BYTES_MAX) {
         throw this.#altered(`frame ${this.#number - 1} is out of place`);
       }
+      accounts.push(Buffer.from(frame.records));
     }
     if (accounts.length > 0) this.accounts = Buffer.concat(accounts);
   }
@@ -181,6 +189,7 @@ export class StreamReader {
     if (number !== BigInt(this.#number)) {
       throw this.#altered(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
     }
+
     const records = await this.#take(recordsBytes);
     const data = await this.#take(dataBytes);
     this.#digest = checksum(this.#digest, prefix, records, data);
@@ -214,6 +223,7 @@ export class StreamReader {
           this.#offset === 0 ? 'the input is empty' : `the stream is truncated: it ends after ${this.#offset} bytes`,
         );
       }
+
       const piece = this.#unread.subarray(0, bytes - at);
       this.#unread = this.#unread.subarray(piece.length);
       this.#offset += piece.length;

@@ -144,6 +144,7 @@ function parse(bytes: Buffer): Exported {
   if (json.output.version > VERSION) {
     refuse('ENOTSUP', 'a newer release wrote the accounts in the copy', 'Upgrade Ostraka on this machine.');
   }
+
   const parsed = v.safeParse(exportSchema, json.output, { abortEarly: true });
   if (!parsed.success) {
     refuse(
@@ -151,6 +152,7 @@ function parse(bytes: Buffer): Exported {
       `the accounts in the copy have an invalid value at ${v.getDotPath(parsed.issues[0]) ?? 'the top'}`,
     );
   }
+
   for (const kind of KINDS) {
     if (new Set(parsed.output[kind].map((account) => account.name)).size < parsed.output[kind].length) {
       refuse('EBADMSG', `the accounts in the copy name a ${kind} twice`);
@@ -200,7 +202,9 @@ class Plan {
     const dropGroups = this.#merge('group', groups, (edit, group) => edit.putGroup(group), ownGroups);
     this.#users();
     this.#keys();
-    for (const role of this.#merge('role', this.#roles(), (edit, each) => edit.putRole(each))) {
+
+    const dropRoles = this.#merge('role', this.#roles(), (edit, each) => edit.putRole(each));
+    for (const role of dropRoles) {
       this.steps.push({ kind: 'role', name: role, apply: (edit) => edit.deleteRole(role) });
     }
     for (const group of dropGroups) {
@@ -252,9 +256,10 @@ class Plan {
   ): boolean {
     const policy = policies.find((each) => !this.#shared.policy.has(each));
     const group = groups.find((each) => !this.#shared.group.has(each));
-    const lacking = policy === undefined ? group && `group "${group}"` : `policy "${policy}"`;
-    if (lacking !== undefined) this.notes.push(`${outcome}, because this pool does not have the sender's ${lacking}.`);
-    return lacking === undefined;
+    if (policy === undefined && group === undefined) return true;
+    const lacking = policy === undefined ? `group "${group}"` : `policy "${policy}"`;
+    this.notes.push(`${outcome}, because this pool does not have the sender's ${lacking}.`);
+    return false;
   }
 
   /**
@@ -280,7 +285,8 @@ class Plan {
         !(isSame(found, user) && provenUsers.has(user.name))
       ) {
         this.notes.push(
-          `The user "${user.name}" was made or edited in this pool, so it stays as it is and gets no keys from the sender.`,
+          `The user "${user.name}" was made or edited in this pool, ` +
+            'so it stays as it is and gets no keys from the sender.',
         );
         return [];
       }
@@ -329,12 +335,10 @@ export interface AccountReceiver {
 /** If they cannot be opened, every account counts as the pool's own. */
 async function readFingerprints({ index, secrets = UNSEALED }: AccountReceiver): Promise<string[]> {
   const value = await index.get(importedAccountsKey());
+  if (value === undefined) return [];
+  const fingerprint = new RegExp(`.{${SOURCE_CHARACTERS + ACCOUNT_CHARACTERS}}`, 'g');
   try {
-    return (
-      (value &&
-        secrets.open(decodeSetting(value)).match(new RegExp(`.{${SOURCE_CHARACTERS + ACCOUNT_CHARACTERS}}`, 'g'))) ??
-      []
-    );
+    return secrets.open(decodeSetting(value)).match(fingerprint) ?? [];
   } catch (error) {
     if (isErrno(error, 'ENOKEY')) return [];
     throw error;
@@ -352,9 +356,8 @@ async function applySteps(accounts: Accounts, steps: readonly Step[], notes: str
       if (steps.length > 1) {
         await applySteps(accounts, [step], notes);
       } else {
-        notes.push(
-          `The ${step.kind} "${step.name}" could not be ${step.account === undefined ? 'deleted' : 'stored'}: ${error.message}.`,
-        );
+        const action = step.account === undefined ? 'deleted' : 'stored';
+        notes.push(`The ${step.kind} "${step.name}" could not be ${action}: ${error.message}.`);
       }
     }
   }
@@ -380,9 +383,11 @@ export async function importAccounts(receiver: AccountReceiver, source: Uuid, by
     const added = steps.flatMap(({ kind, account }) =>
       account === undefined ? [] : [prefix + digestOf(kind, account)],
     );
-    const sealed = (await secrets.sealer())([...new Set([...kept, ...added])].join(''));
+    const seal = await secrets.sealer();
+    const sealed = seal([...new Set([...kept, ...added])].join(''));
     await index.transact((tx) => tx.put(importedAccountsKey(), encodeSetting(sealed)));
   }
+
   for (let at = 0; at < steps.length; at += BATCH_CHANGES) {
     await applySteps(accounts, steps.slice(at, at + BATCH_CHANGES), notes);
   }
@@ -399,7 +404,8 @@ export async function ownUsers(receiver: AccountReceiver, source: Uuid, bytes: B
   const { accounts } = receiver;
   const known = new Set(await readFingerprints(receiver));
   const prefix = digest(source, SOURCE_CHARACTERS);
-  const common = (bytes === undefined ? [] : parse(bytes).key).filter(
+  const sentKeys = bytes === undefined ? [] : parse(bytes).key;
+  const common = sentKeys.filter(
     ({ name: id, secret, user }) => accounts.accessKey(id)?.secret === secret && accounts.accessKey(id)?.user === user,
   );
   const proven = new Set(common.map(({ user }) => user));

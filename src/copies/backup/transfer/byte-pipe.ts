@@ -40,7 +40,7 @@ export class BytePipe {
     for (const listener of [...this.#listeners]) listener();
   }
 
-  #change(): Promise<void> {
+  #nextChange(): Promise<void> {
     return new Promise((resolve) => {
       const stop = this.watch(() => {
         stop();
@@ -62,7 +62,7 @@ export class BytePipe {
   /** Adds the pieces, and waits for room. @throws the pipe's failure */
   async write(pieces: readonly Buffer[]): Promise<void> {
     this.push(pieces);
-    while (this.isFull && !this.#hasEnded) await this.#change();
+    while (this.isFull && !this.#hasEnded) await this.#nextChange();
     if (this.#failure !== undefined) throw this.#failure;
   }
 
@@ -100,7 +100,7 @@ export class BytePipe {
   }
 
   async next(bytesMax = Infinity): Promise<IteratorResult<Buffer, undefined>> {
-    while (this.#bytes === 0 && !this.#hasEnded) await this.#change();
+    while (this.#bytes === 0 && !this.#hasEnded) await this.#nextChange();
     const [value] = this.take(Math.min(bytesMax, this.#pieces[0]?.length ?? 0));
     if (value !== undefined) return { value };
     if (this.#failure !== undefined) throw this.#failure;
@@ -120,10 +120,9 @@ export class BytePipe {
   /** Copies the pipe to a stream, until either has ended. */
   async drain(sink: Writable): Promise<void> {
     sink.on('error', ignoreFailure);
-    for (
-      let next;
-      sink.writable && (next = await this.next().catch(ignoreFailure)) !== undefined && next.done !== true;
-    ) {
+    while (sink.writable) {
+      const next = await this.next().catch(ignoreFailure);
+      if (next === undefined || next.done === true) break;
       await writeAll(sink, [next.value, ...this.take(PIPE_BYTES / 2)]).catch(ignoreFailure);
     }
     sink.end();

@@ -1,4 +1,7 @@
 /** The backup of a whole cluster has a repository or a mirror for each partition, below its address. */
 
-export const partAddress = (whole: string, partition: number): string =>
-  whole.replace(whole.startsWith('s3://') ? /\/*(?=\?|$)/ : /\/*$/, `/partition-${partition}`);
+export function partAddress(whole: string, partition: number): string {
+  // The path of a store's address ends at its query.
+  const endOfPath = whole.startsWith('s3://') ? /\/*(?=\?|$)/ : /\/*$/;
+  return whole.replace(endOfPath, `/partition-${partition}`);
+}

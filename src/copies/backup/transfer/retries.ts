@@ -24,7 +24,9 @@ export class Retries {
    */
   async after(error: OperatingError): Promise<void> {
     const { clock, signal, onRetry } = this.options;
-    if (clock.monotonicMs() - (this.#sinceMs ??= clock.monotonicMs()) >= OUTAGE_MS_MAX) throw error;
+    const nowMs = clock.monotonicMs();
+    this.#sinceMs ??= nowMs;
+    if (nowMs - this.#sinceMs >= OUTAGE_MS_MAX) throw error;
     onRetry?.(error);
     this.#failures++;
     await pause(clock, backoffMs(OUTAGE_BACKOFF, this.#failures), OUTAGE_BACKOFF.firstMs, signal);

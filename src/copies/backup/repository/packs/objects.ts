@@ -33,11 +33,8 @@ export interface StoredObject extends ListedObject {
 const PROBES_MAX = 8;
 
 function transienceOf(error: OperatingError): StoreError['transience'] {
-  return error instanceof StoreError
-    ? error.transience
-    : error.cause instanceof OperatingError
-      ? transienceOf(error.cause)
-      : undefined;
+  if (error instanceof StoreError) return error.transience;
+  return error.cause instanceof OperatingError ? transienceOf(error.cause) : undefined;
 }
 
 /**
@@ -117,7 +114,8 @@ export class Objects {
   }
 
   async #call<T>(request: () => Promise<T>, isWorthRetry = (): boolean => false): Promise<T> {
-    for (const retries = new Retries(this.options); ;) {
+    const retries = new Retries(this.options);
+    for (;;) {
       this.throwIfAborted();
       try {
         return await request();
@@ -126,10 +124,10 @@ export class Objects {
         this.throwIfAborted();
         if (transienceOf(error) !== undefined && (this.outlastsOutages || isWorthRetry())) {
           await retries.after(error);
+        } else if (statusOf(error) === 413) {
+          throw this.failure(error.code, error.message, 'Allow requests of 32 MiB there.');
         } else {
-          throw statusOf(error) === 413
-            ? this.failure(error.code, error.message, 'Allow requests of 32 MiB there.')
-            : error;
+          throw error;
         }
       }
     }
@@ -148,13 +146,9 @@ export class Objects {
    */
   async tryToWrite(write: () => Promise<unknown>): Promise<string | undefined> {
     const error = await write().then(() => undefined, asOperatingError);
-    if (
-      error !== undefined &&
-      (error.code === 'ECANCELED' || error.code === 'ENOTCONN' || transienceOf(error) !== undefined)
-    ) {
-      throw error;
-    }
-    return error?.message;
+    if (error === undefined) return undefined;
+    if (error.code === 'ECANCELED' || error.code === 'ENOTCONN' || transienceOf(error) !== undefined) throw error;
+    return error.message;
   }
 
   /** Returns undefined if the object is gone, and no bytes if the store keeps failing on this object alone. */
@@ -167,8 +161,10 @@ export class Objects {
     const failed = async (thrown: unknown): Promise<Buffer | undefined> => {
       const error = asOperatingError(thrown);
       if (error.code === 'ENOENT') return undefined;
-      rounds = (await this.#concernsOnly({ key, version }, bytes, error)) ? rounds + 1 : 0;
-      if (rounds < (transienceOf(error) === undefined || this.unreadable.has(key) ? 1 : UNREADABLE_ROUNDS)) throw error;
+      const concernsObject = await this.#concernsOnly({ key, version }, bytes, error);
+      rounds = concernsObject ? rounds + 1 : 0;
+      const roundsNeeded = transienceOf(error) === undefined || this.unreadable.has(key) ? 1 : UNREADABLE_ROUNDS;
+      if (rounds < roundsNeeded) throw error;
       if (this.unreadable.size < DAMAGED_PACKS_MAX) this.unreadable.set(key, error.message);
       return Buffer.alloc(0);
     };
@@ -190,12 +186,18 @@ export class Objects {
     bytes: number,
     error: OperatingError,
   ): Promise<boolean> {
-    const serves = async ({ key, version }: typeof object, length: number): Promise<boolean> =>
-      (await this.client.read(key, { offset: 0, bytes: length }, undefined, version).catch(ignoreFailure)) !==
-      undefined;
-    if (!mayConcernObject(error) || (transienceOf(error) === undefined && (await serves(object, 1)))) return false;
-    const { objects = [] } =
-      (await this.client.list({ prefix: /^[^/.]*./.exec(object.key)?.[0] ?? '' }).catch(ignoreFailure)) ?? {};
+    const serves = async ({ key, version }: typeof object, length: number): Promise<boolean> => {
+      const range = { offset: 0, bytes: length };
+      const content = await this.client.read(key, range, undefined, version).catch(ignoreFailure);
+      return content !== undefined;
+    };
+    if (!mayConcernObject(error)) return false;
+    if (transienceOf(error) === undefined && (await serves(object, 1))) return false;
+
+    // Objects of one kind share their key up to the first slash or dot.
+    const prefix = /^[^/.]*./.exec(object.key)?.[0] ?? '';
+    const listing = await this.client.list({ prefix }).catch(ignoreFailure);
+    const objects = listing?.objects ?? [];
     const others = objects.filter(
       ({ key, isArchived }) => key !== object.key && isArchived !== true && !this.unreadable.has(key),
     );
@@ -240,6 +242,7 @@ export class Objects {
           };
         }
       }
+
       if (next === undefined && open?.version !== undefined) page.push(open);
       yield page;
       from = next;
@@ -258,9 +261,8 @@ export class Objects {
     try {
       if (version === undefined) {
         await this.#call(() => this.client.delete([key]));
-      }
-      // The true version goes last, so that no other takes its place.
-      else {
+      } else {
+        // The true version goes last, so that no other takes its place.
         for (const each of [...others, version]) await this.#call(() => this.client.versions.delete(key, each));
       }
       this.onChange?.(object, -1);

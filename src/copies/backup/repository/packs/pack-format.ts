@@ -116,8 +116,8 @@ export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Exten
     for (let offset = start; offset < end;) {
       const bytes = Math.min(end - offset, READ_BYTES - total);
       group.push({ pack, offset, bytes });
-      offset = offset + bytes;
-      total = total + bytes;
+      offset += bytes;
+      total += bytes;
       if (total < READ_BYTES && group.length < WINDOW_CHANGES) continue;
       yield group;
       group = [];
@@ -130,7 +130,11 @@ export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Exten
 export function addRange(ranges: number[], start: number, end: number): void {
   const from = rank(ranges, start - 1);
   const to = rank(ranges, end);
-  ranges.splice(from, to - from, ...(from % 2 === 0 ? [start] : []), ...(to % 2 === 0 ? [end] : []));
+  // An even rank means that the bound lies outside all ranges.
+  const bounds: number[] = [];
+  if (from % 2 === 0) bounds.push(start);
+  if (to % 2 === 0) bounds.push(end);
+  ranges.splice(from, to - from, ...bounds);
 }
 
 export function encodeIndex({ salt, frameBytes, ranges, table }: PackIndex): Buffer {

@@ -122,10 +122,10 @@ export class PackReader {
     const known = this.#packs.get(id);
     if (known !== undefined) return known;
     const found = this.objects.protection.isVersioned
-      ? this.#withAny(id, async (pack) => pack)
+      ? this.#withAnyGeneration(id, async (pack) => pack)
       : this.open({ key: packKey(id, 0) }).catch((thrown: unknown) => {
           ignoreDamage(thrown);
-          return this.#withAny(id, async (pack) => pack);
+          return this.#withAnyGeneration(id, async (pack) => pack);
         });
     this.#packs.set(id, found, { size: KiB });
     found.then((pack) => this.#remember(id, pack), ignoreFailure);
@@ -151,13 +151,16 @@ export class PackReader {
     return this.#inspecting.run(async () => {
       const stored = Buffer.alloc(Math.min(object.bytes, limits.PACK_OBJECT_BYTES_MAX));
       for (let at = 0; at < stored.length; at += limits.READ_BYTES) {
-        (await this.objects.read(object, at, Math.min(limits.READ_BYTES, stored.length - at)))?.copy(stored, at);
+        const piece = await this.objects.read(object, at, Math.min(limits.READ_BYTES, stored.length - at));
+        piece?.copy(stored, at);
       }
+
       const { body = stored, wasIntact = true } = repaired(stored) ?? {};
       const pack = await this.tryToOpen({ ...object, body });
       if (pack === undefined) return { object, pack, readable: [], isIntact: false };
       const damaged: number[] = [];
       await this.#findDamage(pack, 0, pack.offsets.length - 1, damaged);
+
       const isIntact =
         wasIntact && damaged.length === 0 && body.length === bodyBytesOf(pack) && object.isArchived !== true;
       return { object, pack, readable: subtract(pack.ranges, damaged), isIntact };
@@ -167,20 +170,22 @@ export class PackReader {
   /** Adds the range of each frame that is not authentic. */
   async #findDamage(pack: OpenPack, first: number, end: number, damaged: number[]): Promise<void> {
     const { frameBytes, positions, ranges, contentBytes } = pack;
-    if (
-      (end - first) * frameBytes <= limits.READ_BYTES &&
-      (await this.#fetch(pack, first, end).catch(ignoreDamage)) !== undefined
-    ) {
-      return;
+    if ((end - first) * frameBytes <= limits.READ_BYTES) {
+      const content = await this.#fetch(pack, first, end).catch(ignoreDamage);
+      if (content !== undefined) return;
     }
     if (end - first > 1) {
       const middle = (first + end) >>> 1;
       await this.#findDamage(pack, first, middle, damaged);
       return this.#findDamage(pack, middle, end, damaged);
     }
-    const offsetOf = (position: number, at = rank(positions, position) - 1): number =>
-      (ranges[2 * at] ?? 0) + position - (positions[at] ?? 0);
-    addRange(damaged, offsetOf(first * frameBytes), offsetOf(Math.min(contentBytes, end * frameBytes) - 1) + 1);
+
+    const offsetOf = (position: number): number => {
+      const at = rank(positions, position) - 1;
+      return (ranges[2 * at] ?? 0) + position - (positions[at] ?? 0);
+    };
+    const lastPosition = Math.min(contentBytes, end * frameBytes) - 1;
+    addRange(damaged, offsetOf(first * frameBytes), offsetOf(lastPosition) + 1);
   }
 
   /** Inspects all generations, oldest first, and keeps the result for later reads. */
@@ -214,7 +219,10 @@ export class PackReader {
     let left = [offset, offset + bytes];
     for (const { pack, readable } of generations) {
       if (pack === undefined) continue;
-      for (const [start, end] of eachRange(subtract(left, (left = subtract(left, readable))))) {
+      const unreadable = subtract(left, readable);
+      const available = subtract(left, unreadable);
+      left = unreadable;
+      for (const [start, end] of eachRange(available)) {
         for (const data of await this.readFrom(pack, [{ pack: id, offset: start, bytes: end - start }])) {
           found.push({ offset: start, data });
         }
@@ -224,9 +232,10 @@ export class PackReader {
   }
 
   /** Tries each generation that the repository has now. */
-  async #withAny<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
+  async #withAnyGeneration<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
     let failure = this.objects.damage(packKey(id, 0), 'is missing');
-    for (const object of (await this.generationsOf(id)).reverse()) {
+    const generations = await this.generationsOf(id);
+    for (const object of generations.reverse()) {
       try {
         const pack = await this.open(object);
         const result = await use(pack);
@@ -241,14 +250,14 @@ export class PackReader {
   }
 
   /** A sweep may have rewritten the pack since its index was read. */
-  async #with<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
+  async #withPack<T>(id: PackId, use: (pack: OpenPack) => Promise<T>): Promise<T> {
     const pack = await this.#find(id).catch((thrown: unknown) => {
       this.#packs.delete(id);
       throw thrown;
     });
     return use(pack).catch((thrown: unknown) => {
       ignoreDamage(thrown);
-      return this.#withAny(id, use);
+      return this.#withAnyGeneration(id, use);
     });
   }
 
@@ -263,7 +272,8 @@ export class PackReader {
   /** Returns the content of the frames from `first` up to `end`. */
   #fetch(pack: OpenPack, first: number, end: number): Promise<Buffer> {
     const { object, key, frameBytes, offsets } = pack;
-    const [from = 0, to = 0] = [offsets[first], offsets[end]];
+    const from = offsets[first] ?? 0;
+    const to = offsets[end] ?? 0;
     const contentBytes = Math.min(pack.contentBytes, end * frameBytes) - first * frameBytes;
     return this.#reading.run(async () => {
       const stored = await this.#get(object, pack.indexBytes + from, to - from);
@@ -299,7 +309,8 @@ export class PackReader {
       // A few short views would keep all the frames alive.
       const isSparse = 2 * pieces.reduce((sum, { bytes }) => sum + bytes, 0) < content.length;
       return pieces.map(({ position, bytes }) => {
-        const view = content.subarray(position - first * pack.frameBytes, position - first * pack.frameBytes + bytes);
+        const offset = position - first * pack.frameBytes;
+        const view = content.subarray(offset, offset + bytes);
         return isSparse ? Buffer.from(view) : view;
       });
     });
@@ -311,13 +322,15 @@ export class PackReader {
     const byPack = new Map<PackId, Extent[]>();
     const found = new Map<Extent, Found[]>();
     for (const extent of extents) {
-      if (byPack.get(extent.pack)?.push(extent) === undefined) byPack.set(extent.pack, [extent]);
+      const own = byPack.get(extent.pack);
+      if (own === undefined) byPack.set(extent.pack, [extent]);
+      else own.push(extent);
     }
     await inParallel([...byPack], limits.REQUESTS_MAX, async ([id, own]) => {
       own.sort((a, b) => a.offset - b.offset);
       const read = this.#damaged.has(id)
         ? undefined
-        : await this.#with(id, (pack) => this.readFrom(pack, own)).catch(ignoreDamage);
+        : await this.#withPack(id, (pack) => this.readFrom(pack, own)).catch(ignoreDamage);
       if (read !== undefined) {
         return own.forEach((extent, at) => found.set(extent, [{ offset: extent.offset, data: read[at] as Buffer }]));
       }
@@ -332,14 +345,15 @@ export class PackReader {
     const read = this.#damaged.has(extent.pack) ? undefined : await this.#readFrames(extent).catch(ignoreDamage);
     if (read !== undefined) return read;
     const generations = await this.inspectAll(extent.pack);
-    const content = Buffer.concat((await this.salvage(generations, extent)).map(({ data }) => data));
+    const salvaged = await this.salvage(generations, extent);
+    const content = Buffer.concat(salvaged.map(({ data }) => data));
     if (content.length === extent.bytes) return content;
     const key = generations[0]?.object.key;
     throw this.objects.damage(key ?? packKey(extent.pack, 0), key === undefined ? 'is missing' : 'was altered');
   }
 
   #readFrames({ pack: id, offset, bytes }: Extent): Promise<Buffer> {
-    return this.#with(id, async (pack) => {
+    return this.#withPack(id, async (pack) => {
       const position = this.#positionOf(pack, offset, bytes);
       const first = Math.floor(position / pack.frameBytes);
       const end = Math.ceil((position + bytes) / pack.frameBytes);
@@ -347,7 +361,8 @@ export class PackReader {
         Array.from({ length: end - first }, (_, at) => this.#frame(pack, first + at, end)),
       );
       const start = position - first * pack.frameBytes;
-      return (frames.length === 1 ? (frames[0] as Buffer) : Buffer.concat(frames)).subarray(start, start + bytes);
+      const content = frames.length === 1 ? (frames[0] as Buffer) : Buffer.concat(frames);
+      return content.subarray(start, start + bytes);
     });
   }
 
@@ -358,15 +373,15 @@ export class PackReader {
     const nameOf = (frame: number): string => `${frame} ${salt}`;
     const known = this.#frames.get(nameOf(first));
     if (known !== undefined) return known;
+
     let before = 0;
     let end = first + 1;
     while (before < limits.READ_AHEAD_FRAMES && this.#frames.has(nameOf(first - before - 1))) before++;
-    while (
-      end < Math.min(pack.offsets.length - 1, Math.max(wanted, first + before)) &&
-      !this.#frames.has(nameOf(end))
-    ) {
+    const endMax = Math.min(pack.offsets.length - 1, Math.max(wanted, first + before));
+    while (end < endMax && !this.#frames.has(nameOf(end))) {
       end++;
     }
+
     const fetched = this.#fetch(pack, first, end);
     const frames = Array.from({ length: end - first }, (_, at) => {
       const frame = fetched.then((content) =>
@@ -381,10 +396,9 @@ export class PackReader {
     });
     // Damage in a frame that is not needed must not fail this read.
     const own = frames[0] as Promise<Buffer>;
-    return end === first + 1
-      ? own
-      : own.catch((thrown: unknown) =>
-          isErrno(thrown, 'EBADMSG') ? this.#fetch(pack, first, first + 1) : Promise.reject(thrown),
-        );
+    if (end === first + 1) return own;
+    return own.catch((thrown: unknown) =>
+      isErrno(thrown, 'EBADMSG') ? this.#fetch(pack, first, first + 1) : Promise.reject(thrown),
+    );
   }
 }

@@ -23,7 +23,9 @@ export class Pending {
 
   add(work: Promise<unknown>): void {
     const tracked: Promise<void> = work
-      .catch((thrown: unknown) => void (this.#failure ??= asOperatingError(thrown)))
+      .catch((thrown: unknown) => {
+        this.#failure ??= asOperatingError(thrown);
+      })
       .then(() => void this.#running.delete(tracked));
     this.#running.add(tracked);
   }
@@ -92,20 +94,20 @@ export class PackBuilder {
     const part = Math.ceil(this.contentBytes / ENCODE_BYTES) - 1;
     if (buffer === undefined) return;
     this.#buffer = undefined;
+
     const content = buffer.subarray(0, this.contentBytes - part * ENCODE_BYTES);
     const room = this.#take();
-    this.#encoding.add(
-      encodeFrames(this.#key, this.frameBytes, (part * ENCODE_BYTES) / this.frameBytes, content, room).then(
-        ({ table, stored }) => {
-          // A short view would occupy the whole buffer.
-          const isShort = stored.length < 0.8 * room.length;
-          this.#parts[part] = { table, stored: isShort ? Buffer.from(stored) : stored };
-          this.storedBytes += stored.length;
-          this.spare.push(buffer);
-          (isShort ? this.spare : this.#held).push(room);
-        },
-      ),
-    );
+    const firstFrame = (part * ENCODE_BYTES) / this.frameBytes;
+    const encoded = encodeFrames(this.#key, this.frameBytes, firstFrame, content, room).then(({ table, stored }) => {
+      // A short view would occupy the whole buffer.
+      const isShort = stored.length < 0.8 * room.length;
+      this.#parts[part] = { table, stored: isShort ? Buffer.from(stored) : stored };
+      this.storedBytes += stored.length;
+      this.spare.push(buffer);
+      if (isShort) this.spare.push(room);
+      else this.#held.push(room);
+    });
+    this.#encoding.add(encoded);
   }
 
   room(): Promise<void> {
@@ -134,7 +136,9 @@ export class PackBuilder {
       await to.objects.create(packKey(id, generation), content);
       bytes += lengthOf(content);
     }
-    this.spare.push(...this.#held.splice(0));
+
+    const released = this.#held.splice(0);
+    this.spare.push(...released);
     return bytes;
   }
 }

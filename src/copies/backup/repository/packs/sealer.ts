@@ -43,7 +43,8 @@ export function frameOffsets({ frameBytes, contentBytes, table }: Frames): Uint3
     const compressed = table.readUInt16LE(2 * frame);
     const bytes = Math.min(frameBytes, contentBytes - frame * frameBytes);
     if (compressed >= bytes) return undefined;
-    offsets[frame + 1] = end += (compressed === 0 ? bytes : compressed) + TAG_BYTES;
+    end += (compressed === 0 ? bytes : compressed) + TAG_BYTES;
+    offsets[frame + 1] = end;
   }
   return offsets;
 }
@@ -80,7 +81,8 @@ export async function decodeFrames(frames: Frames, stored: Buffer): Promise<Buff
 
 /** Returns the size of the block that begins with these bytes, or undefined if it is impossible. */
 export function blockBytes(start: Buffer): number | undefined {
-  const bytes = start.length < BLOCK_HEAD_BYTES ? Infinity : start.readUInt32LE(SALT_BYTES + 4);
+  if (start.length < BLOCK_HEAD_BYTES) return undefined;
+  const bytes = start.readUInt32LE(SALT_BYTES + 4);
   return bytes > BLOCK_HEAD_BYTES && bytes <= BLOCK_BYTES_MAX ? bytes : undefined;
 }
 
