@@ -42,13 +42,11 @@ export async function* taskPages<R extends ControlRequest<TaskVerb>>(
   client: Pick<Client, 'request'>,
   request: R,
 ): AsyncGenerator<AnswerOf<R['verb']>> {
-  for (
-    let page: TaskPage<unknown, unknown> = await client.request<ControlRequest<TaskVerb>>(request);
-    ;
-    page = await client.request({ verb: 'snapshot-more' })
-  ) {
+  let page: TaskPage<unknown, unknown> = await client.request<ControlRequest<TaskVerb>>(request);
+  for (;;) {
     // The later pages of a task have the form of its first.
     yield page as AnswerOf<R['verb']>;
     if (page.done) return;
+    page = await client.request({ verb: 'snapshot-more' });
   }
 }

@@ -38,5 +38,7 @@ export async function decide(
   const { bucket, key, version } = wanted;
   const decision = ask(undefined);
   if (decision.needsObject !== true) return decision;
-  return ask((bucket && key !== undefined ? await context.store.head(bucket, key, version) : undefined) ?? null);
+  if (bucket === undefined || key === undefined) return ask(null);
+  const object = await context.store.head(bucket, key, version);
+  return ask(object ?? null);
 }

@@ -12,20 +12,24 @@ import type { AccessContext } from './authoriser.js';
 import { shareFields, type ShareReport, shareReportSchema, policyTestFields, decisionReportSchema } from './reports.js';
 
 export async function shareObject(context: AccessContext, request: Parsed<typeof shareFields>): Promise<ShareReport> {
-  return (await import('./share.js')).share(context, bucketNamed(context.store, request.bucket), request);
+  const { share } = await import('./share.js');
+  return share(context, bucketNamed(context.store, request.bucket), request);
 }
 
 async function locate(pool: Pool, ino: number, name: string, file: number): Promise<ObjectPlace> {
   const place = await placeInBucket(pool, ino, name);
   if (place === undefined) {
     throw new OperatingError('EINVAL', 'the file is not in a bucket', {
-      hint: 'Move it into one, or publish its directory with "ostraka bucket create POOL BUCKET --path DIR --owner USER".',
+      hint:
+        'Move it into one, or publish its directory with ' +
+        '"ostraka bucket create POOL BUCKET --path DIR --owner USER".',
     });
   }
   const { bucket, key } = place;
   // The key of a file below `.s3-keys` may lead to another file, which must not be shared in its place.
-  if (key !== undefined && (await findObject(pool.namespace.metadataStore, bucket.directory, key))?.row.ino === file) {
-    return { bucket: bucket.name, key: toText(key) };
+  if (key !== undefined) {
+    const object = await findObject(pool.namespace.metadataStore, bucket.directory, key);
+    if (object?.row.ino === file) return { bucket: bucket.name, key: toText(key) };
   }
   throw new OperatingError('EINVAL', 'no S3 key leads to this file', {
     hint: 'Give it a shorter path, or a name in UTF-8.',
@@ -68,6 +72,9 @@ export const accessOperations = [
     request: policyTestFields,
     answer: decisionReportSchema,
     route: { bucket: ({ resource = '' }) => /^(?:s3:\/\/|arn:aws:s3:::)?([^/]*)/.exec(resource)?.[1] },
-    run: async (host, request) => (await import('./policy-test.js')).testPolicy(host, request),
+    async run(host, request) {
+      const { testPolicy } = await import('./policy-test.js');
+      return testPolicy(host, request);
+    },
   }),
 ];

@@ -27,9 +27,9 @@ export function checkOperator(name: string, password: string): void {
   if (!KEY_ID.test(name)) {
     refuse('EINVAL', 'the user name is not valid', 'Use 3 to 128 letters, digits and the characters _ + . @ -');
   }
-  const least = Buffer.byteLength(password.trim());
-  const most = Buffer.byteLength(password);
-  if (least < PASSWORD_BYTES.min || most > PASSWORD_BYTES.max || /\p{Cc}/u.test(password)) {
+  const trimmedBytes = Buffer.byteLength(password.trim());
+  const bytes = Buffer.byteLength(password);
+  if (trimmedBytes < PASSWORD_BYTES.min || bytes > PASSWORD_BYTES.max || /\p{Cc}/u.test(password)) {
     refuse('EINVAL', `the password must be one line of ${PASSWORD_BYTES.min} to ${PASSWORD_BYTES.max} bytes`);
   }
 }

@@ -37,15 +37,16 @@ function identityOf(
   if (!new RegExp(`^${NAME}$`).test(sessionName)) {
     refuse('EINVAL', `"${sessionName}" is not a valid name for a session`);
   }
-  const assumed =
-    role === undefined
-      ? undefined
-      : { name: roleNamed(store.accounts, roleNamedBy(role) ?? role).name, session: sessionName };
+
+  let assumed;
+  if (role !== undefined) {
+    const { name } = roleNamed(store.accounts, roleNamedBy(role) ?? role);
+    assumed = { name, session: sessionName };
+  }
+
   const policies = sessionPolicy === undefined ? [] : [sessionPolicy];
-  const session =
-    (assumed ?? sessionPolicy) === undefined
-      ? undefined
-      : { keyId: '', issuedSeconds: clock.now().seconds, role: assumed, policies };
+  const isSession = assumed !== undefined || sessionPolicy !== undefined;
+  const session = isSession ? { keyId: '', issuedSeconds: clock.now().seconds, role: assumed, policies } : undefined;
   return { user: user === undefined ? ANY_USER : userNamed(store.accounts, user), keyId: '', session };
 }
 
@@ -57,7 +58,8 @@ function actionOf({ action: text, versionId }: Request): Action {
     });
   }
   // A request that names a version needs the action for versions, if there is one.
-  return (versionId === undefined ? undefined : actionNamed(action.replace('Object', 'ObjectVersion'))) ?? action;
+  if (versionId === undefined) return action;
+  return actionNamed(action.replace('Object', 'ObjectVersion')) ?? action;
 }
 
 function wantedOf({ store }: AccessContext, request: Request, identity: Identity | undefined): Wanted {
@@ -69,19 +71,22 @@ function wantedOf({ store }: AccessContext, request: Request, identity: Identity
     return /^(arn:aws:s3:::)?\*?$/.test(resource) ? { action } : refuse('EINVAL', `${action} takes no resource`);
   }
   if (resource === '') {
-    refuse('EINVAL', `${action} needs ${{ role: 'a role', bucket: 'a bucket', object: 'BUCKET/KEY' }[target]}`);
+    const resources = { role: 'a role', bucket: 'a bucket', object: 'BUCKET/KEY' };
+    refuse('EINVAL', `${action} needs ${resources[target]}`);
   }
   if (target === 'role') return { action, role: roleNamed(store.accounts, roleNamedBy(resource) ?? resource) };
+
   const [, name = '', key = ''] = /^(?:s3:\/\/|arn:aws:s3:::)?([^/]*)\/?(.*)$/s.exec(resource) ?? [];
   if (target === 'object' && key === '') refuse('EINVAL', `${action} applies to an object, so give BUCKET/KEY`);
   if (target === 'bucket' && key !== '' && !action.startsWith('s3:ListBucket')) {
     refuse('EINVAL', `${action} applies to a bucket, so give no key`);
   }
-  const version =
-    versionId === undefined
-      ? undefined
-      : parseVersionId(versionId === 'null' ? versionId : versionId.padStart(16, '0'));
-  if (versionId !== undefined && version === undefined) refuse('EINVAL', `"${versionId}" is not the id of a version`);
+
+  let version;
+  if (versionId !== undefined) {
+    version = parseVersionId(versionId === 'null' ? versionId : versionId.padStart(16, '0'));
+    if (version === undefined) refuse('EINVAL', `"${versionId}" is not the id of a version`);
+  }
   const bucket = action === 's3:CreateBucket' ? bareBucket(name, identity?.user.name ?? '') : bucketNamed(store, name);
   return { action, bucket, key: key === '' ? undefined : key, version };
 }
@@ -89,7 +94,11 @@ function wantedOf({ store }: AccessContext, request: Request, identity: Identity
 /** Returns the values of `--context` by KEY/TAG. */
 function contextOf({ context }: Request): Map<string, string[]> {
   const values = new Map<string, string[]>();
-  const add = (name: string, value: string): unknown => values.get(name)?.push(value) ?? values.set(name, [value]);
+  const add = (name: string, value: string): void => {
+    const earlier = values.get(name);
+    if (earlier === undefined) values.set(name, [value]);
+    else earlier.push(value);
+  };
   for (const [text, value] of context) {
     const { key, tag } =
       parseConditionKey(text) ?? refuse('EINVAL', `"${text}" is not a condition key that this server evaluates`);
@@ -107,13 +116,10 @@ function statementOf(
 ): DecisionReport['statement'] {
   const { by, name = '', statement } = decision;
   if (statement === undefined) return null;
-  const ofBucket = wanted.bucket?.settings.get(ACCESS_SETTINGS.policy);
-  const document =
-    by === 'bucket policy'
-      ? ofBucket
-      : by === 'session policy'
-        ? request.sessionPolicy
-        : policyText(store.accounts, name);
+  let document: string | undefined;
+  if (by === 'bucket policy') document = wanted.bucket?.settings.get(ACCESS_SETTINGS.policy);
+  else if (by === 'session policy') document = request.sessionPolicy;
+  else document = policyText(store.accounts, name);
   const { Statement } = JSON.parse(document ?? '{}') as { Statement?: unknown };
   const text = JSON.stringify([Statement].flat()[statement.number - 1] ?? {}, undefined, 2);
   return { number: statement.number, sid: statement.sid ?? null, text };
@@ -154,14 +160,23 @@ export async function testPolicy(context: AccessContext, request: Request): Prom
   if (action === 's3:ListAllMyBuckets' && decision.allowed && decision.by === 'default') {
     notes.add("It lists only the user's own buckets.");
   }
+
   const ofBucket = bucket && resourceArn(bucket.name, targetOf(action) === 'object' ? key : '');
   const subject = { action, resource: ofBucket ?? (role === undefined ? '*' : roleArn(role.name)) };
   const refusal = refusalOf(identity, wanted);
   const reason = explain(decision, action);
   if (refusal !== undefined) {
-    const rest = { policy: null, statement: null, notes: [`Apart from that, ${reason}.`, ...notes] };
-    return { allowed: false, ...subject, reason: refusal, decided_by: 'credentials', ...rest };
+    return {
+      allowed: false,
+      ...subject,
+      reason: refusal,
+      decided_by: 'credentials',
+      policy: null,
+      statement: null,
+      notes: [`Apart from that, ${reason}.`, ...notes],
+    };
   }
+
   const policy = decision.by === 'identity policy' ? (decision.name ?? null) : null;
   const statement = statementOf(context, request, wanted, decision);
   return {

@@ -31,13 +31,18 @@ const SOME_ADDRESS = '192.0.2.1';
 
 type Signer = Signing['key'] & Pick<AccessKey, 'user' | 'expiresSeconds'>;
 
+interface ChosenKey {
+  readonly signer: Signer;
+  readonly identity: Identity;
+}
+
 const endOf = (key: Signer): number => key.expiresSeconds ?? Number.MAX_SAFE_INTEGER;
 
-function personsKey(accounts: AccountView, id: string, sessionToken: string, now: number): [Signer, Identity] {
+function personsKey(accounts: AccountView, id: string, sessionToken: string, now: number): ChosenKey {
   const { expiresSeconds } =
     openWebToken(accounts, sessionToken)?.claims ?? refuse('EACCES', 'the session token is not valid');
   const { secret, identity } = new Keyring(accounts).find({ id, token: sessionToken }, now);
-  return [{ id, secret, sessionToken, user: identity.user.name, expiresSeconds }, identity];
+  return { signer: { id, secret, sessionToken, user: identity.user.name, expiresSeconds }, identity };
 }
 
 function chooseKey(
@@ -45,7 +50,7 @@ function chooseKey(
   bucket: Bucket,
   { user, accessKey, sessionToken }: Request,
   now: number,
-): [Signer, Identity] {
+): ChosenKey {
   if (sessionToken !== undefined) return personsKey(accounts, accessKey ?? '', sessionToken, now);
   const named = accessKey === undefined ? undefined : keyWithId(accounts, accessKey);
   if (named === undefined && user === undefined && bucket.owner === '') {
@@ -53,14 +58,18 @@ function chooseKey(
       hint: 'Name a user who may read the file with --user.',
     });
   }
+
   const { name, disabled } = userNamed(accounts, named?.user ?? user ?? bucket.owner);
   if (disabled) {
     throw new OperatingError('EACCES', `the user "${name}" is disabled`, { hint: 'Name another with --user.' });
   }
-  for (const key of named === undefined ? keysOfUser(accounts, name).sort((a, b) => endOf(b) - endOf(a)) : [named]) {
-    const signer = activeUser(accounts, key, now);
-    if (signer !== undefined) return [key, { user: signer, keyId: key.id }];
+
+  const candidates = named === undefined ? keysOfUser(accounts, name).sort((a, b) => endOf(b) - endOf(a)) : [named];
+  for (const key of candidates) {
+    const holder = activeUser(accounts, key, now);
+    if (holder !== undefined) return { signer: key, identity: { user: holder, keyId: key.id } };
   }
+
   const problem =
     named === undefined ? `the user "${name}" has no active access key` : 'the access key is disabled or has expired';
   throw new OperatingError('EACCES', problem, {
@@ -102,7 +111,8 @@ function pathOf(url: URL, { domain }: Server, { bucket, key }: Request): string 
   }
   const path = named === '' ? `${bucket}/${key}` : key;
   // Clients resolve "." and ".." in a path, and proxies merge slashes, unless the slashes are encoded.
-  return `/${/(^|\/)\.\.?(\/|$)|(^|\/)\//.test(path) ? percentEncode(path) : percentEncodePath(path)}`;
+  const wouldBeNormalised = /(^|\/)\.\.?(\/|$)|(^|\/)\//.test(path);
+  return `/${wouldBeNormalised ? percentEncode(path) : percentEncodePath(path)}`;
 }
 
 /**
@@ -158,12 +168,14 @@ async function checkAccess(
   };
   const plain = url.protocol === 'http:' ? await ask(false) : undefined;
   if (plain?.allowed === true) return [];
+
   const secure = await ask(true);
   if (secure.allowed) return plain === undefined ? [] : [`the URL is refused without TLS: ${plain.reason}`];
   const best = secure.dependsOnClient ? await ask(true, forAnyClient(context, bucket)) : secure;
   if (best.allowed || best.dependsOnClient) {
     return [`the URL works only for clients that meet the conditions of the policies; for others, ${secure.reason}`];
   }
+
   // The statements of the reduced policy have other numbers.
   const refusal = best.hasStatement && best !== secure ? 'a policy denies it, whatever the client' : best.reason;
   throw new OperatingError('EACCES', `the user "${identity.user.name}" may not read this object: ${refusal}`, {
@@ -183,17 +195,21 @@ export async function share(context: AccessContext, bucket: Bucket, request: Req
   if (storedKey(key, server.compat) !== key) {
     throw new OperatingError('EINVAL', 'with --compat minio, a URL cannot name a key that begins with a slash');
   }
+
   const startSeconds = clock.now().seconds;
-  const [signer, identity] = chooseKey(store.accounts, bucket, request, startSeconds);
+  const { signer, identity } = chooseKey(store.accounts, bucket, request, startSeconds);
   const warnings = server.endpoint === null ? ['the S3 server is not running; the URL works only while it is'] : [];
   const url = endpoint === undefined ? ownEndpoint(server, warnings) : parseEndpoint(endpoint);
   const path = pathOf(url, server, request);
-  warnings.push(...(await checkAccess(context, identity, bucket, key, url)));
+  const accessWarnings = await checkAccess(context, identity, bucket, key, url);
+  warnings.push(...accessWarnings);
   if (/^(127(\.\d+){3}|\[::1\]|(.*\.)?localhost)$/.test(url.hostname)) {
     warnings.push(
-      'the URL works only on this machine; see "ostraka s3 enable --listen", or give the address of a proxy with --endpoint',
+      'the URL works only on this machine; see "ostraka s3 enable --listen", ' +
+        'or give the address of a proxy with --endpoint',
     );
   }
+
   const end = Math.min(startSeconds + seconds, endOf(signer));
   if (end < startSeconds + seconds) {
     warnings.push(`the access key expires at ${formatMoment(end * 1000)}, and the URL with it`);

@@ -73,13 +73,10 @@ export const keyOperations = [
       answer: ['access_key'],
     },
     run: ({ store }, request) =>
-      store.accounts.edit((edit) =>
-        createKey(
-          edit,
-          { user: changeUser(edit, request.user, request).name, expiresSeconds: request.expires },
-          request,
-        ),
-      ),
+      store.accounts.edit((edit) => {
+        const user = changeUser(edit, request.user, request);
+        return createKey(edit, { user: user.name, expiresSeconds: request.expires }, request);
+      }),
   }),
   operation({
     name: 'key-list',

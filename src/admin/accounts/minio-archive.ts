@@ -80,8 +80,8 @@ async function countItems(name: string, json: Buffer, clock: Clock): Promise<num
       } else if (character === '}' || character === ']') {
         nesting--;
       } else if (character === '{' || character === '[') {
-        items = items + 1;
-        nesting = nesting + 1;
+        items++;
+        nesting++;
       }
       if (nesting > IAM_NESTING_MAX) refuse('EINVAL', `${name} in the archive is nested too deeply`, HINT);
     }
@@ -103,18 +103,16 @@ export async function readMinioArchive(bytes: Buffer, clock: Clock): Promise<Min
     if (file === undefined && name !== 'stsuser_mappings.json') {
       refuse('EINVAL', `the archive has no file ${FOLDER}${name}`, HINT);
     }
-    if (file !== undefined && (items += await countItems(name, file, clock)) > IAM_ITEMS_MAX) {
-      refuse('EFBIG', `the files in the archive have more than ${IAM_ITEMS_MAX} items`);
-    }
+    if (file !== undefined) items += await countItems(name, file, clock);
+    if (items > IAM_ITEMS_MAX) refuse('EFBIG', `the files in the archive have more than ${IAM_ITEMS_MAX} items`);
     const json = v.safeParse(v.pipe(text, v.parseJson()), file?.toString() ?? '{}');
-    contents.set(name, json.success ? json.output : refuse('EINVAL', `${name} in the archive is not valid JSON`, HINT));
+    if (!json.success) refuse('EINVAL', `${name} in the archive is not valid JSON`, HINT);
+    contents.set(name, json.output);
   }
+
   await clock.yield();
   const parsed = v.safeParse(archiveSchema, Object.fromEntries(contents), { abortEarly: true });
   if (parsed.success) return parsed.output;
-  return refuse(
-    'EINVAL',
-    `the archive has an invalid value at ${printable(v.getDotPath(parsed.issues[0]) ?? 'its top')}`,
-    HINT,
-  );
+  const place = printable(v.getDotPath(parsed.issues[0]) ?? 'its top');
+  return refuse('EINVAL', `the archive has an invalid value at ${place}`, HINT);
 }

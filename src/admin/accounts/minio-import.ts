@@ -95,6 +95,7 @@ function embeddedPolicy({ claims, sessionPolicy }: ServiceAccount, warn: (text: 
   if (claims['sa-policy'] !== 'embedded-policy' || typeof document !== 'string') {
     refuse('EINVAL', 'the archive does not have its policy');
   }
+
   const policy = checkedPolicy(document, warn);
   // MinIO takes a document without any element for no policy.
   return policy === asMinioPolicy('{}') ? undefined : policy;
@@ -135,40 +136,47 @@ class Importer {
     if (rootUser !== undefined && users.has(rootUser)) {
       refuse('EINVAL', `${quoted(rootUser)} is an ordinary user in the archive, not the root user`);
     }
+
     const policies = new Map(archive['policies.json']);
     if (rootUser !== undefined && policies.has(ROOT_POLICY)) {
       refuse('EEXIST', `the archive has a policy "${ROOT_POLICY}" of its own`);
     }
     if (rootUser !== undefined) policies.set(ROOT_POLICY, EVERYTHING);
-    await this.#all(
-      'policy',
-      [...policies].map(([name, document]) => this.#policy(name, JSON.stringify(document), policies)),
+
+    const policySteps = [...policies].map(([name, document]) => this.#policy(name, JSON.stringify(document), policies));
+    await this.#applyAll('policy', policySteps);
+
+    const groupSteps = [...archive['groups.json']].map(([name, { status }]) => this.#group(name, status === 'enabled'));
+    await this.#applyAll('group', groupSteps);
+
+    const userSteps = [...users].map(([name, { secretKey, status }]) =>
+      this.#user(name, secretKey, status === 'enabled'),
     );
-    await this.#all(
-      'group',
-      [...archive['groups.json']].map(([name, { status }]) => this.#group(name, status === 'enabled')),
-    );
-    await this.#all('user', [
-      ...[...users].map(([name, { secretKey, status }]) => this.#user(name, secretKey, status === 'enabled')),
-      ...(rootUser === undefined ? [] : [this.#root(rootUser)]),
-    ]);
-    await this.#all(
-      'key',
-      [...archive['svcaccts.json']].map(([id, account]) => this.#serviceAccount(id, account)),
-    );
+    if (rootUser !== undefined) userSteps.push(this.#root(rootUser));
+    await this.#applyAll('user', userSteps);
+
+    const keySteps = [...archive['svcaccts.json']].map(([id, account]) => this.#serviceAccount(id, account));
+    await this.#applyAll('key', keySteps);
+
+    const userMappings = [...archive['user_mappings.json'], ...archive['stsuser_mappings.json']];
+    const groupMappings = [...archive['group_mappings.json']];
     const external = [
-      ...[...archive['user_mappings.json'], ...archive['stsuser_mappings.json']].filter(([name]) => !users.has(name)),
-      ...[...archive['group_mappings.json']].filter(([name]) => !archive['groups.json'].has(name)),
+      ...userMappings.filter(([name]) => !users.has(name)),
+      ...groupMappings.filter(([name]) => !archive['groups.json'].has(name)),
     ];
     for (const [name, attached] of external.filter(([, each]) => each.length > 0)) {
       this.skipped.push(
         `The mapping of ${quoted(name)} to ${quoted(attached.join())}: it belongs to an identity provider.`,
       );
     }
-    for (const { id, user } of await this.accounts.edit((edit) => this.#missingKeys(edit))) {
+
+    const missingKeys = await this.accounts.edit((edit) => this.#missingKeys(edit));
+    for (const { id, user } of missingKeys) {
       const subject = `The key ${quoted(id)} of the user ${quoted(user)}`;
       if (this.options.disableMissing === true) {
-        await this.accounts.edit((edit) => edit.accessKey(id) && edit.changeKey(id, { disabled: true }));
+        await this.accounts.edit((edit) => {
+          if (edit.accessKey(id) !== undefined) edit.changeKey(id, { disabled: true });
+        });
         this.warnings.push(`${subject}: it is disabled, because the archive lacks it.`);
       } else {
         this.missing.push(`${subject} is valid here, but the archive lacks it.`);
@@ -201,7 +209,7 @@ class Importer {
     });
   }
 
-  async #all(kind: Kind, steps: readonly Step[]): Promise<void> {
+  async #applyAll(kind: Kind, steps: readonly Step[]): Promise<void> {
     // Parsing a large policy takes milliseconds.
     const size = kind === 'policy' ? 1 : BATCH_STEPS;
     for (let at = 0; at < steps.length; at += size) await this.#batch(kind, steps.slice(at, at + size));
@@ -308,6 +316,7 @@ class Importer {
       if (found !== undefined && edit.accessKey(name)?.user !== name) {
         refuse('EEXIST', 'the pool has another user with this name');
       }
+
       const policies = this.#attached(this.archive['user_mappings.json'].get(name));
       const memberships = [...(this.#groupsOf.get(name) ?? [])];
       for (const group of memberships) this.#need('group', group);
@@ -315,6 +324,7 @@ class Importer {
       if (stopping !== undefined) {
         warn(`it is disabled, because MinIO refuses the members of the disabled group ${quoted(stopping)}`);
       }
+
       const wanted = {
         name,
         policies,
@@ -361,11 +371,13 @@ class Importer {
           `its user ${quoted(user)} is not in the archive; if that is MinIO's root user, name it with --root-user`,
         );
       }
+
       this.#need('user', user);
       const other = groups.find((group) => this.#groupsOf.get(user)?.has(group) !== true);
       if (other !== undefined) {
         refuse('EINVAL', `it has the policies of the group ${quoted(other)}, which its user is not in`);
       }
+
       const disabled = !['on', 'enabled', ''].includes(account.status);
       return this.#key(edit, {
         id,
@@ -386,6 +398,7 @@ class Importer {
     if (found !== undefined && found.user !== user) {
       refuse('EEXIST', `the access key belongs to the user "${found.user}" in the pool`);
     }
+
     const isSame = (key: AccessKey): boolean =>
       (['secret', 'disabled', 'expiresSeconds', 'policy'] as const).every((field) => key[field] === wanted[field]);
     return this.#store(found, isSame, () => {
@@ -405,16 +418,14 @@ export async function importFromMinio(
   const importer = new Importer(options.dryRun ? accounts.scratch() : accounts, clock, archive, options);
   await importer.run();
   let bytes = 0;
-  const fits = (note: string): boolean => (bytes += Buffer.byteLength(note)) <= IMPORT_NOTES_BYTES_MAX;
+  const fits = (note: string): boolean => {
+    bytes += Buffer.byteLength(note);
+    return bytes <= IMPORT_NOTES_BYTES_MAX;
+  };
   const missing = importer.missing.filter(fits);
   const skipped = importer.skipped.filter(fits);
   const warnings = importer.warnings.filter(fits);
-  const omitted =
-    importer.missing.length -
-    missing.length +
-    importer.skipped.length +
-    importer.warnings.length -
-    skipped.length -
-    warnings.length;
+  const total = importer.missing.length + importer.skipped.length + importer.warnings.length;
+  const omitted = total - missing.length - skipped.length - warnings.length;
   return { dry_run: options.dryRun, counts: importer.counts, missing, skipped, warnings, omitted };
 }

@@ -38,14 +38,19 @@ async function createPolicy(
 ): Promise<PolicyDetails> {
   // It is loaded on demand, because most daemons never parse a policy.
   const { parsePolicy } = await import('../../frontend/s3/policy/document.js');
-  const document = minio ? (await import('../../frontend/s3/policy/minio.js')).asMinioPolicy(given) : given;
+  let document = given;
+  if (minio) {
+    const { asMinioPolicy } = await import('../../frontend/s3/policy/minio.js');
+    document = asMinioPolicy(given);
+  }
   const { warnings } = parsePolicy(document, { kind: 'identity' });
   return accounts.edit((edit) => {
     if (!replace && edit.policy(name) !== undefined) {
       alreadyExists('policy', name, 'Add --replace to change it wherever it is attached.');
     }
     edit.putPolicy({ name, document });
-    return { ...policyDetails(edit, name), ...(warnings.length > 0 && { warnings }) };
+    const details = policyDetails(edit, name);
+    return warnings.length > 0 ? { ...details, warnings } : details;
   });
 }
 

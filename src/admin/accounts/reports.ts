@@ -153,12 +153,18 @@ function missing(view: AccountView, policies: readonly string[], groups: readonl
   };
 }
 
+function keyState(key: AccessKey, isUserDisabled: boolean, nowSeconds: number): KeyReport['state'] {
+  if (key.unopened !== undefined) return 'secret-lost';
+  if (key.expiresSeconds !== undefined && key.expiresSeconds <= nowSeconds) return 'expired';
+  if (key.disabled) return 'disabled';
+  return isUserDisabled ? 'user-disabled' : 'active';
+}
+
 /** A key whose user is missing is still listed, so that it can be deleted. */
 export function keyReport({ view, nowSeconds }: AccountsAt, key: AccessKey): KeyReport {
   const { id, user, createdSeconds, expiresSeconds } = key;
   const { policies, groups, uid, gid, disabled } = view.user(user) ?? lostUser(user);
-  const expired = expiresSeconds !== undefined && expiresSeconds <= nowSeconds;
-  return {
+  const report = {
     access_key: id,
     user,
     admin: allPolicies(view, policies, groups).includes('admin'),
@@ -166,18 +172,9 @@ export function keyReport({ view, nowSeconds }: AccountsAt, key: AccessKey): Key
     gid,
     created_at: createdSeconds,
     expires_at: expiresSeconds ?? null,
-    state:
-      key.unopened !== undefined
-        ? 'secret-lost'
-        : expired
-          ? 'expired'
-          : key.disabled
-            ? 'disabled'
-            : disabled
-              ? 'user-disabled'
-              : 'active',
-    ...(key.policy !== undefined && { restricted: true }),
+    state: keyState(key, disabled, nowSeconds),
   };
+  return key.policy === undefined ? report : { ...report, restricted: true };
 }
 
 export function userReport(view: AccountView, { name, disabled, uid, gid, policies, groups }: User): UserReport {

@@ -50,6 +50,7 @@ export async function setRoot(
       'Delete that user, or run "ostraka user set --admin".',
     );
   }
+
   try {
     const known = (await jsonSetting(index, rootKeysKey(), v.array(text))) ?? [];
     const all = [...new Set([name, previous ?? name, ...known])].slice(0, ROOT_KEYS_MAX);
@@ -63,10 +64,9 @@ export async function setRoot(
     }
     // The row comes first, so that no key exists without it.
     if (!known.includes(name)) await index.transact((tx) => tx.put(rootKeysKey(), encodeSetting(JSON.stringify(all))));
-    if (
-      !isCurrent(accounts, name, password) ||
-      all.some((id) => id !== name && accounts.accessKey(id)?.user === ROOT_USER)
-    ) {
+
+    const hasEarlierKey = all.some((id) => id !== name && accounts.accessKey(id)?.user === ROOT_USER);
+    if (hasEarlierKey || !isCurrent(accounts, name, password)) {
       await accounts.edit((edit) => {
         for (const id of all) {
           if (edit.accessKey(id)?.user === ROOT_USER) edit.deleteKey(id);
@@ -75,6 +75,7 @@ export async function setRoot(
         edit.addKey({ id: name, secret: password, user: ROOT_USER });
       });
     }
+
     if (!(await operator.accepts(name, password))) await operator.set({ name, password });
     return strangers.map(
       ({ id }) =>

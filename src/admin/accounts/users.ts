@@ -56,7 +56,8 @@ export function changeUser(
   const found = edit.user(name);
   const before = found ?? { ...defaultOwner(), policies: [], groups: [], disabled: false };
   const { admin, uid = before.uid, gid = before.gid, disabled = before.disabled } = change;
-  const wanted = [...before.policies, ...policyNames(change.policies), ...(admin === true ? ['admin'] : [])];
+  const wanted = [...before.policies, ...policyNames(change.policies)];
+  if (admin === true) wanted.push('admin');
   const policies = wanted.filter((policy) => admin !== false || policy !== 'admin');
   const groups = [...before.groups, ...(change.groups ?? [])];
   if (policies.length + groups.length === 0 && (found === undefined || wanted.length > 0)) policies.push('own-buckets');
@@ -68,15 +69,15 @@ function details(edit: AccountEdit, { buckets }: ObjectStore, user: User): UserD
 }
 
 async function refuseOwnerElsewhere({ cluster }: Host, user: string): Promise<void> {
-  const [first, ...rest] = user === '' ? [] : ((await cluster?.bucketsOf(user)) ?? []);
+  if (user === '') return;
+  const [first, ...rest] = (await cluster?.bucketsOf(user)) ?? [];
   if (first === undefined) return;
-  throw new OperatingError(
-    'EBUSY',
-    `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`,
-    {
-      hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
-    },
-  );
+  const more = rest.length > 0 ? ` and ${rest.length} more` : '';
+  throw new OperatingError('EBUSY', `the user "${user}" owns the bucket "${first}"${more}`, {
+    hint:
+      'Delete the buckets, or give them to another user with "ostraka bucket set --owner". ' +
+      '"ostraka user disable" works at once.',
+  });
 }
 
 export const userOperations = [
@@ -142,9 +143,9 @@ export const userOperations = [
     answer: userDetailsSchema,
     async run({ store: { accounts, buckets }, clock, cluster }, { name }) {
       const own = userDetails({ view: accounts, nowSeconds: clock.now().seconds }, buckets, userNamed(accounts, name));
-      return cluster === undefined
-        ? own
-        : { ...own, buckets: [...own.buckets, ...(await cluster.bucketsOf(name))].sort() };
+      if (cluster === undefined) return own;
+      const elsewhere = await cluster.bucketsOf(name);
+      return { ...own, buckets: [...own.buckets, ...elsewhere].sort() };
     },
   }),
   operation({

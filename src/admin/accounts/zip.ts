@@ -29,7 +29,8 @@ export async function unzip(
       totalBytes += entry.uncompressedSize;
       if (totalBytes > bytesMax) refuse('EFBIG', `the files in the archive have more than ${bytesMax} bytes`);
       const content = await buffer(await zip.openReadStreamPromise(entry));
-      files.set(entry.fileName, crc32(content) === entry.crc32 ? content : damaged());
+      if (crc32(content) !== entry.crc32) damaged();
+      files.set(entry.fileName, content);
     }
   } catch (error) {
     if (error instanceof OperatingError) throw error;

@@ -34,6 +34,7 @@ export class ControlAudit {
     const continued = isSame(this.#unfinished.get(connection)?.next, request) ? this.#take(connection) : undefined;
     const running = continued ?? this.#begin(call);
     if (running === undefined) return handle();
+
     const { action, showsMessage } = running;
     let answer: unknown;
     try {
@@ -43,6 +44,7 @@ export class ControlAudit {
       await this.log.record(action, { code, message: showsMessage ? message : undefined });
       throw thrown;
     }
+
     for (const name of running.answer) {
       const value = fieldsOf(answer)[name];
       const before = action.details[detailName(action.operation, name)];
@@ -50,6 +52,7 @@ export class ControlAudit {
       const total = continued && typeof value === 'number' && typeof before === 'number' ? value + before : value;
       action.details[detailName(action.operation, name)] = total ?? before;
     }
+
     const next = operation.steps?.next(answer, request);
     running.next = next && { ...next, verb: operation.steps?.verb };
     if (next === undefined) await this.log.record(action, 'ok');
@@ -60,18 +63,22 @@ export class ControlAudit {
   #begin(call: Call): Running | undefined {
     const { verb, ...fields } = call.request;
     const { fields: named = [], answer = [], as, when } = call.operation.audit ?? {};
-    if (!(when?.(fields) ?? isChange(call))) return undefined;
+    const isRecorded = when?.(fields) ?? isChange(call);
+    if (!isRecorded) return undefined;
+
     // A command of an earlier version does not introduce itself. Only the daemon's own user can connect.
     const caller = call.caller ?? { uid: ownCaller().uid, user: ownCaller().user };
     const details: Record<string, unknown> = { path: caller.path };
     for (const name of named) {
       if (fields[name] !== undefined) details[detailName(verb, name)] = detailValue(name, fields[name]);
     }
+
     const showsMessage = Object.entries(fields).every(([name, value]) => named.includes(name) || !holdsText(value));
     // Even a read-only token could repeat such a request without end.
     const isRequest =
       caller.user?.startsWith(TOKEN_USER) === true && !isChange(call) && call.operation.discloses !== true;
-    return { action: { ...this.log.begin(caller, as?.(fields) ?? verb, details), isRequest }, answer, showsMessage };
+    const action = this.log.begin(caller, as?.(fields) ?? verb, details);
+    return { action: { ...action, isRequest }, answer, showsMessage };
   }
 
   #take(connection: AbortSignal): Running | undefined {

@@ -39,7 +39,8 @@ export interface DefinitionRoute<Request, Answer> {
 
 export const scoped = {
   partitions: about(
-    'In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for.',
+    'In a cluster: whether it concerns all partitions, or only the one that is asked. ' +
+      'The default is what the name of the pool stands for.',
     v.optional(v.picklist(['all', 'one'])),
   ),
 };

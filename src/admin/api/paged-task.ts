@@ -84,10 +84,15 @@ export class PagedTask<Item, State> {
         };
       });
     }
+
     if (this.#failure !== undefined && this.#items.length === 0) throw this.#failure;
     let count = 0;
     let length = 0;
-    for (; count < this.#items.length && length < PAGE_LENGTH; count++) length += this.#items[count]?.length ?? 0;
+    while (count < this.#items.length && length < PAGE_LENGTH) {
+      length += this.#items[count]?.length ?? 0;
+      count++;
+    }
+
     const items = this.#items.splice(0, count).map(({ item }) => item);
     this.#length -= length;
     this.#room.notify();
@@ -130,7 +135,8 @@ export class Tasks {
   }
 
   more(connection: AbortSignal): Promise<TaskPage<unknown, unknown>> {
-    return (this.#last.get(connection) ?? refuse('EINVAL', 'this connection has started no task')).page();
+    const task = this.#last.get(connection) ?? refuse('EINVAL', 'this connection has started no task');
+    return task.page();
   }
 
   runs(kind: string): boolean {

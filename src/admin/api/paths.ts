@@ -64,8 +64,10 @@ export async function lookUp(
 
 /** @throws OperatingError EINVAL unless exactly one of the two fields is given */
 export async function findPlace(pool: Pool, { ino, path }: Place): Promise<Pick<Found, 'ino' | 'name'>> {
-  if (path === undefined) return { ino: ino ?? refuse('EINVAL', 'the request needs the field "path"') };
-  return ino === undefined ? lookUp(pool, path) : refuse('EINVAL', 'the request has both "path" and "ino"');
+  if (path !== undefined && ino !== undefined) refuse('EINVAL', 'the request has both "path" and "ino"');
+  if (path !== undefined) return lookUp(pool, path);
+  if (ino === undefined) refuse('EINVAL', 'the request needs the field "path"');
+  return { ino };
 }
 
 /**
@@ -83,6 +85,7 @@ export async function placeInBucket(
   if (above === undefined) {
     throw new OperatingError('ENOENT', 'the directory is not part of the current files of the pool');
   }
+
   const path = [above, toBytes(rest)].filter((part) => part !== '').join('/');
   for (const bucket of buckets) {
     const top = paths.get(bucket.directory);
@@ -101,17 +104,13 @@ export async function placeInBucket(
 export async function refuseForeignBucket({ cluster, pool }: Host, [name]: readonly string[]): Promise<void> {
   if (name === undefined || cluster === undefined || pool.namespace.objects.buckets.get(name) !== undefined) return;
   const partition = await cluster.partitionOf(name);
-  if (
-    partition !== undefined &&
-    partition !== cluster.partition &&
-    (await pool.namespace.metadataStore.dirent(ROOT_INO, name)) === undefined
-  ) {
+  if (partition === undefined || partition === cluster.partition) return;
+  const entry = await pool.namespace.metadataStore.dirent(ROOT_INO, name);
+  if (entry === undefined) {
     throw new OperatingError(
       'EXDEV',
       `the bucket "${name}" is in partition ${partition}, so S3 would not show files at /${name} in this one`,
-      {
-        hint: 'Choose another directory, or the partition of the bucket.',
-      },
+      { hint: 'Choose another directory, or the partition of the bucket.' },
     );
   }
 }

@@ -30,8 +30,9 @@ export class OperationTable<Op extends Listed = Operation> {
     const { success, output, issues } = v.safeParse(v.strictObject(operation.request), fields);
     if (success) return { operation, request: { verb: operation.name, ...output } };
     const [{ expected, input, message: reason }] = issues;
-    const cause =
-      expected === 'never' ? 'there is no such field' : input === undefined ? 'the field is missing' : reason;
+    let cause = reason;
+    if (expected === 'never') cause = 'there is no such field';
+    else if (input === undefined) cause = 'the field is missing';
     return refuse('EINVAL', `the request is not valid at "${v.getDotPath(issues[0]) ?? ''}": ${cause}`);
   }
 }

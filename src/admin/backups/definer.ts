@@ -18,13 +18,13 @@ type Ask = (request: Parameters<RestOfCluster['ask']>[1]) => Promise<unknown>;
 const classNamesSchema = v.object({ classes: v.nullish(v.array(v.object({ name: text })), []) });
 
 async function inOthers({ cluster }: Host, define: (ask: Ask) => Promise<unknown>): Promise<void> {
-  for (let partition = 0; cluster !== undefined && partition < cluster.partitions(); partition++) {
-    if (partition !== cluster.partition) {
-      await define((request) => cluster.ask(partition, request)).catch((thrown: unknown) => {
-        const { code, message } = asOperatingError(thrown);
-        if (code !== 'EEXIST') throw new OperatingError(code, `partition ${partition} has not taken it: ${message}`);
-      });
-    }
+  if (cluster === undefined) return;
+  for (let partition = 0; partition < cluster.partitions(); partition++) {
+    if (partition === cluster.partition) continue;
+    await define((request) => cluster.ask(partition, request)).catch((thrown: unknown) => {
+      const { code, message } = asOperatingError(thrown);
+      if (code !== 'EEXIST') throw new OperatingError(code, `partition ${partition} has not taken it: ${message}`);
+    });
   }
 }
 
@@ -39,7 +39,9 @@ export function definerOf(host: Host): Definer {
       });
       const { name, compressionLevel: compression, group: disks } = wanted;
       await inOthers(host, async (ask) => {
-        if (v.parse(classNamesSchema, await ask({ verb: 'status' })).classes.some((each) => each.name === name)) return;
+        const status = await ask({ verb: 'status' });
+        const { classes } = v.parse(classNamesSchema, status);
+        if (classes.some((each) => each.name === name)) return;
         await ask({ verb: 'class-define', name, code: formatCode(wanted), compression, disks, partitions: 'one' });
       });
     },

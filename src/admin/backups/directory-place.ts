@@ -35,6 +35,7 @@ export function judgeDirectory(
   if (disks.some((disk) => liesIn(path, disk) || liesIn(disk, path))) {
     refuse('EINVAL', 'a disk of the pool lies at this address', 'Choose a directory on another disk.');
   }
+
   const { device, type = '' } = mountOf(mounts, path) ?? {};
   const shares = (other: string): boolean => mountOf(mounts, other)?.device === device;
   const warnings: string[] = [];
@@ -52,7 +53,8 @@ export function judgeDirectory(
   }
   if (!isEncrypted && /^(vfat|exfat|ntfs3?|fuseblk|cifs|smb3)$/.test(type)) {
     warnings.push(
-      `On this file system (${type}), the mount options decide who can read the backup. Keep other users out, or encrypt it.`,
+      `On this file system (${type}), the mount options decide who can read the backup. ` +
+        'Keep other users out, or encrypt it.',
     );
   }
   return warnings;
@@ -72,12 +74,19 @@ export async function reachDirectory({ mount, clock }: Host, address: string, si
     }
   };
   refuseOwnMount(address);
-  const touch = async (path: string): Promise<void> => (await HeldDirectory.open(path, clock, signal)).close();
+
+  const touch = async (path: string): Promise<void> => {
+    const directory = await HeldDirectory.open(path, clock, signal);
+    directory.close();
+  };
   await touch(address).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'ENXIO')) throw thrown;
     return touch(dirname(address));
   });
-  refuseOwnMount((await (await pathResolver())(address)).path);
+
+  const resolver = await pathResolver();
+  const resolved = await resolver(address);
+  refuseOwnMount(resolved.path);
 }
 
 /** Returns warnings about the directory of a new backup. @throws OperatingError */
@@ -91,15 +100,15 @@ export async function checkDirectory(
   const resolver = await pathResolver();
   const real = async (path: string): Promise<string> => (await resolver(path)).path;
   const disks = host.pool.diskSet.membership.members.map(({ directory }) => directory).filter(isDirectoryAddress);
-  const surroundings = {
-    mounts: await mountTable(),
-    configured: await Promise.all((await configuredMountpoints()).map(real)),
-    disks: await Promise.all(disks.map(real)),
-  };
+  const mounts = await mountTable();
+  const mountpoints = await configuredMountpoints();
+  const configured = await Promise.all(mountpoints.map(real));
+  const surroundings = { mounts, configured, disks: await Promise.all(disks.map(real)) };
   const warnings = judgeDirectory(await real(address), surroundings, isEncrypted);
   if (host.cluster !== undefined) {
     warnings.push(
-      `The backup runs on the partition's leader, and fails on any node that has not mounted this same directory at ${address}.`,
+      `The backup runs on the partition's leader, ` +
+        `and fails on any node that has not mounted this same directory at ${address}.`,
     );
   }
   return warnings;

@@ -27,12 +27,14 @@ export const keyOperations = [
       const { target } = backup;
       const { key } = target;
       refuseSealed(target);
+
       const { pool } = await host.status();
       const withSheet = (recovery: Recovery) => ({
         ...recovery,
         sheet: sheetLines(pool, name, sheetOf(pool, recovery)).join('\n'),
       });
       if (key?.master === undefined) return withSheet(recoveryOf(host, backup));
+
       const { optionsOf, readCurrentSlot } = await import('./repository-access.js');
       // Another pool may have changed the key, so the pool's own copy serves only while the repository is away.
       const slot = await host.backups

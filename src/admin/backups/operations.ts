@@ -174,9 +174,11 @@ const transferOperations = [
     changes: false,
     request: { into: path },
     answer: v.object({ resume: v.nullable(text) }),
-    run: async ({ backups }, { into }) => ({
-      resume: (await (await streams()).resumeToken(backups.site, namesOf(into))) ?? null,
-    }),
+    async run({ backups }, { into }) {
+      const { resumeToken } = await streams();
+      const token = await resumeToken(backups.site, namesOf(into));
+      return { resume: token ?? null };
+    },
   }),
 ];
 
@@ -203,16 +205,14 @@ const streamOperations = [
       const named = (name: string) =>
         host.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
-      const what =
-        resume === undefined
-          ? {
-              snapshot: snapshot === undefined ? withoutSnapshot(site) : named(snapshot),
-              since: since === undefined ? since : named(since),
-              path: namesOf(request.path),
-            }
-          : await resumed(site, resume);
+      const fromStart = () => ({
+        snapshot: snapshot === undefined ? withoutSnapshot(site) : named(snapshot),
+        since: since === undefined ? since : named(since),
+        path: namesOf(request.path),
+      });
+      const sending = resume === undefined ? fromStart() : await resumed(site, resume);
       return TransferTask.begin(host, connection, async (work, { output }) => ({
-        sent: await send(site, { ...what, accounts, plain }, output, work),
+        sent: await send(site, { ...sending, accounts, plain }, output, work),
       }));
     },
   }),

@@ -36,7 +36,8 @@ export function neededVariables(
     return name.endsWith('_FILE') || (profile === undefined && (name === 'AWS_PROFILE' || value === 'false'));
   };
   const all = Object.entries(connectionVariables(environment)).map(([name, value]) => ({ name, value }));
-  return [...all.filter(isNeeded), ...(usesKeys ? [{ name: 'AWS_SECRET_ACCESS_KEY', value: null }] : [])];
+  const needed = all.filter(isNeeded);
+  return usesKeys ? [...needed, { name: 'AWS_SECRET_ACCESS_KEY', value: null }] : needed;
 }
 
 export function recoveryOf(

@@ -50,23 +50,25 @@ export async function examine(
   const warnings = await examinePlace(host, outer, work);
   const options = optionsOf(host, destination, work);
   if (whole !== undefined && host.cluster?.partition !== 0) return { warnings, slot: undefined };
-  if (
-    whole !== undefined &&
-    (await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure)) !== undefined
-  ) {
-    refuse(
-      'EEXIST',
-      'the address holds the backup of a single pool or partition',
-      'Give the backup of the cluster another address.',
-    );
+  if (whole !== undefined) {
+    const outerHeader = await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure);
+    if (outerHeader !== undefined) {
+      refuse(
+        'EEXIST',
+        'the address holds the backup of a single pool or partition',
+        'Give the backup of the cluster another address.',
+      );
+    }
   }
+
   if (header !== undefined || destination.key === undefined) return { warnings, slot: header?.slots.at(-1) };
   const repository = await openRepository(options, destination.key);
   const points = await repository.points().finally(() => repository.close());
   const foreign = points.filter(({ source }) => source !== host.backups.site.id).length;
   if (foreign > 0) {
     warnings.push(
-      `The address already holds ${plural(foreign, 'point')} of another pool. If this pool replaces that one, restore first, with "ostraka backup restore". A run copies only what this pool has now.`,
+      `The address already holds ${plural(foreign, 'point')} of another pool. If this pool replaces that one, ` +
+        'restore first, with "ostraka backup restore". A run copies only what this pool has now.',
     );
   }
   return { warnings, slot: await readCurrentSlot(options, destination.key) };

@@ -48,19 +48,21 @@ export const restoreOperations = [
       if ((name === undefined) === (from === undefined)) {
         refuse('EINVAL', 'the request needs either "name" or "address"');
       }
+
       const backup = name === undefined ? undefined : await backups.definitions.get(name);
       const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
-      const own = backup !== undefined &&
-        request.source === undefined && { source: backups.site.id, lastState: backup.lastState };
+      const usesOwnPoints = backup !== undefined && request.source === undefined;
+      const pointChoice = usesOwnPoints ? { source: backups.site.id, lastState: backup.lastState } : {};
       const options = {
         ...request,
-        ...own,
+        ...pointChoice,
         into: namesOf(request.into),
         path: namesOf(request.path),
         exact: request.exact === true,
         definer: definerOf(host),
       };
       await refuseForeignBucket(host, options.into);
+
       const [{ restore, restoreCluster }, { pointsOfPart }] = await Promise.all([
         import('../../copies/backup/restore.js'),
         import('../../copies/backup/choose-parts.js'),
@@ -70,11 +72,8 @@ export const restoreOperations = [
         const fromParts = (use: (open: OpenPart) => Promise<ReceiveResult>): Promise<ReceiveResult> =>
           backups.readFromParts(access, backup?.whole ?? access.address, request.limit, work, use);
         if (backup?.whole !== undefined) {
-          return {
-            received: await fromParts((open) =>
-              restoreCluster(site, open, site.cluster?.partition ?? 0, options, work),
-            ),
-          };
+          const partition = site.cluster?.partition ?? 0;
+          return { received: await fromParts((open) => restoreCluster(site, open, partition, options, work)) };
         }
         const received = await backups
           .readFrom(access, request.limit, work, (destination) => restore(site, destination, options, work))
@@ -83,7 +82,8 @@ export const restoreOperations = [
               backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
             if (!mayBeCluster) throw thrown;
             return fromParts(async (open) => {
-              if ((await pointsOfPart(open, 0).catch(orElse([]))).length === 0) throw thrown;
+              const points = await pointsOfPart(open, 0).catch(orElse([]));
+              if (points.length === 0) throw thrown;
               return restoreCluster(site, open, 0, options, work);
             });
           });

@@ -62,7 +62,8 @@ export const setUpOperations = [
     audit: { fields: ['address'], when: always },
     async run(host, request, { connection }) {
       const access = { ...request, address: normaliseDestination(request.address) };
-      return { header: (await host.backups.perform(connection, (work) => headerAt(host, access, work))) ?? null };
+      const header = await host.backups.perform(connection, (work) => headerAt(host, access, work));
+      return { header: header ?? null };
     },
   }),
   operation({
@@ -79,7 +80,8 @@ export const setUpOperations = [
       limit,
       header: about('Creates the repository with this header.', v.optional(repositoryHeaderSchema)),
       secret: about(
-        'The text of the key, in place of `key` and `header`, or null for no encryption. The daemon opens or creates the repository.',
+        'The text of the key, in place of `key` and `header`, or null for no encryption. ' +
+          'The daemon opens or creates the repository.',
         v.optional(v.nullable(v.pipe(text, v.maxLength(4096)))),
       ),
       path: v.optional(path, '/'),
@@ -133,35 +135,35 @@ export const setUpOperations = [
           'Leave out --path, or name one partition, such as NAME.0.',
         );
       }
+
       needWritable(host);
       if (secret !== undefined && (request.key ?? request.header) !== undefined) {
         refuse('EINVAL', '"secret" excludes "key" and "header"');
       }
-      const { header, key: opener } = secret === undefined ? request : await keyFrom(host, place, secret, connection);
-      const destination = {
-        ...place,
-        ...(partition !== undefined && { address: partAddress(place.address, partition) }),
-        key: opener,
-      };
-      if (isSshAddress(destination.address) && (destination.key ?? destination.credentials ?? header) !== undefined) {
+
+      const { header, key: repositoryKey } =
+        secret === undefined ? request : await keyFrom(host, place, secret, connection);
+      const ownAddress = partition === undefined ? place.address : partAddress(place.address, partition);
+      const destination = { ...place, address: ownAddress, key: repositoryKey };
+      const isMirror = isSshAddress(ownAddress);
+      if (isMirror && (destination.key ?? destination.credentials ?? header) !== undefined) {
         refuse('EINVAL', 'only a repository has keys');
       }
-      if (isSshAddress(destination.address) && request.parity) {
+      if (isMirror && request.parity) {
         refuse('EINVAL', 'only a repository has parity', 'The other pool has its own code and scrubs.');
       }
       if (header !== undefined && header.id !== destination.key?.store) {
         refuse('EINVAL', 'the key does not belong to the header');
       }
-      const disks = isSshAddress(destination.address)
-        ? []
-        : pool.diskSet.membership.members.map(({ directory }) => directory);
+
+      const disks = isMirror ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
       if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, destination.address))) {
         refuse('EINVAL', 'a disk of the pool lies at this address');
       }
+
       const names = namesOf(request.path);
-      if (!(await lookUp(pool, request.path, 'directory')).isDirectory) {
-        refuse('ENOTDIR', `${request.path} is not a directory`);
-      }
+      const { isDirectory } = await lookUp(pool, request.path, 'directory');
+      if (!isDirectory) refuse('ENOTDIR', `${request.path} is not a directory`);
       const settings = {
         name,
         target: destination,
@@ -177,14 +179,13 @@ export const setUpOperations = [
         verifySeconds: request.verifyEvery,
       };
       return backups.perform(connection, async (work) => {
-        const { warnings = [], slot } = isSshAddress(destination.address)
-          ? {}
-          : await (await import('./repository-access.js')).examine(host, destination, header, work, whole);
-        return {
-          ...(await backups.add(settings, header, replace, work)),
-          warnings,
-          recovery: recoveryOf(host, settings, slot),
-        };
+        let examined;
+        if (!isMirror) {
+          const { examine } = await import('./repository-access.js');
+          examined = await examine(host, destination, header, work, whole);
+        }
+        const report = await backups.add(settings, header, replace, work);
+        return { ...report, warnings: examined?.warnings ?? [], recovery: recoveryOf(host, settings, examined?.slot) };
       });
     },
   }),

@@ -20,37 +20,42 @@ function preparation({ address, variables }: Recovery): string[] {
   if (isSshAddress(address)) {
     return ['# Set up ~/.ssh, so that ssh reaches the other machine without a question or a password.'];
   }
+
   const { ca, profile } = parseStoreAddress(address);
   const certificates = (path: string): string => `# Put the certificate of the store's authority at ${shellWord(path)}`;
-  return [
-    `# Fill in the credentials of the store${profile === undefined ? '' : `, which the old machine had in the profile "${profile}"`}.`,
+  const origin = profile === undefined ? '' : `, which the old machine had in the profile "${profile}"`;
+  const lines = [
+    `# Fill in the credentials of the store${origin}.`,
     'export AWS_ACCESS_KEY_ID=YOUR_KEY AWS_SECRET_ACCESS_KEY=YOUR_SECRET',
-    ...(ca === undefined ? [] : [certificates(ca)]),
-    ...variables.flatMap(({ name, value }) =>
-      name.startsWith('AWS_') || value === null ? [] : [certificates(value), `export ${name}=${shellWord(value)}`],
-    ),
   ];
+  if (ca !== undefined) lines.push(certificates(ca));
+  for (const { name, value } of variables) {
+    if (name.startsWith('AWS_') || value === null) continue;
+    lines.push(certificates(value), `export ${name}=${shellWord(value)}`);
+  }
+  return lines;
 }
 
 export function sheetOf(poolName: string, recovery: Recovery): Sheet {
   const { address, path, key_fingerprint: fingerprint, accounts, pool_is_encrypted: encrypts } = recovery;
   // A profile would take precedence over the keys in the environment.
   const place = address.startsWith('s3://') ? address.replace(/&profile=[^&]*/, '') : address;
-  const from = `--from ${shellWord(place)}${fingerprint === null ? '' : ` --backup-key-file ${KEY_FILE}`}`;
+  const keyOption = fingerprint === null ? '' : ` --backup-key-file ${KEY_FILE}`;
+  const from = `--from ${shellWord(place)}${keyOption}`;
   // The partition of a cluster becomes a pool of its own.
   const pool = poolName.replace(/\.(\d+)$/, '-$1');
-  const commands = [
-    ...preparation(recovery),
-    ...(fingerprint === null
-      ? []
-      : [`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`]),
+  const commands = preparation(recovery);
+  if (fingerprint !== null) {
+    commands.push(`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`);
+  }
+  commands.push(
     `ostraka backup list ${from}`,
     '# Fill in the directories of the new disks.',
     `ostraka init ${pool} --disk /mnt/disk1 /mnt/disk2 /mnt/disk3${encrypts ? ' --encrypt' : ''}`,
     `ostraka backup restore ${pool} ${from} --into /${accounts ? ' --accounts' : ''}`,
     `mkdir -p /srv/${pool}`,
     `ostraka mount ${pool} /srv/${pool}`,
-  ];
+  );
   return { address, path, key_fingerprint: fingerprint, commands };
 }
 

@@ -70,6 +70,7 @@ export class TransferTask {
     if (last !== undefined && last.#end === undefined) refuse('EBUSY', 'this connection already has a transfer');
     const task = new TransferTask(clock);
     tasks.set(connection, task);
+
     const perform: Parameters<BackupService['perform']>[1] = (work) => {
       work.signal.addEventListener('abort', () => {
         for (const pipe of [task.input, task.output]) pipe.fail(asOperatingError(work.signal.reason));
@@ -97,10 +98,8 @@ export class TransferTask {
     const { sent, received, ran, put_back: putBack } = this.#end?.outcome ?? {};
     const incomplete = (sent ?? received ?? ran ?? putBack)?.incomplete;
     if (incomplete !== undefined && !takesIncomplete) {
-      refuse(
-        results.INCOMPLETE,
-        `all but ${plural(incomplete.count, 'file')} arrived whole: ${incomplete.paths.map((path) => JSON.stringify(path)).join(', ')}`,
-      );
+      const paths = incomplete.paths.map((path) => JSON.stringify(path)).join(', ');
+      refuse(results.INCOMPLETE, `all but ${plural(incomplete.count, 'file')} arrived whole: ${paths}`);
     }
     return { progress: this.#meter.report(), done: this.#end !== undefined, outcome: this.#end?.outcome ?? null };
   }
@@ -117,6 +116,7 @@ export class TransferTask {
     input.push(data ?? []);
     if (ends) input.end();
     await this.#until(() => output.bytes > 0 || (!waits && !input.isFull));
+
     const pieces = output.take(CONTROL_LINE_BYTES_MAX);
     const progress = this.#meter.report();
     return {

@@ -24,7 +24,8 @@ export interface AccessChange {
 function exposureOf({ hasPublicPolicy, acl, usesObjectAcls, blocks }: BucketRules): BucketReport['public'] {
   if (hasPublicPolicy && !blocks.has('RestrictPublicBuckets')) return 'yes';
   if (blocks.has('IgnorePublicAcls')) return 'no';
-  return acl.grants.some(isPublicGrant) ? 'yes' : usesObjectAcls ? 'objects' : 'no';
+  if (acl.grants.some(isPublicGrant)) return 'yes';
+  return usesObjectAcls ? 'objects' : 'no';
 }
 
 export async function exposures(
@@ -78,6 +79,7 @@ export function settingsFor(
       });
     }
   }
+
   const settings: [string, string | undefined][] = [];
   if (change.acls === false) settings.push([ACCESS_SETTINGS.acls, 'off']);
   if (isPrivate === true) {

@@ -91,13 +91,10 @@ function newBypass(
   if (hasObjectLock) return bypass;
   if (objectLock === true) return bypass ?? 'admins';
   if (!defaultRetention && bypass === undefined) return undefined;
-  throw new OperatingError(
-    'EINVAL',
-    `${defaultRetention ? '--retention' : '--bypass'} needs a bucket with Object Lock`,
-    {
-      hint: 'Add --object-lock to enable it. That cannot be undone.',
-    },
-  );
+  const option = defaultRetention ? '--retention' : '--bypass';
+  throw new OperatingError('EINVAL', `${option} needs a bucket with Object Lock`, {
+    hint: 'Add --object-lock to enable it. That cannot be undone.',
+  });
 }
 
 async function setBucket(
@@ -110,6 +107,7 @@ async function setBucket(
   // A bad policy or an unknown user is reported before anything changes.
   const settings = settingsFor(access, bucket, change);
   if (typeof owner === 'string') userNamed(accounts, owner);
+
   const bypass = newBypass(versioning ?? {}, bucket.objectLock === true);
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
@@ -148,13 +146,15 @@ function lockReport(bucket: Bucket): BucketReport['object_lock'] {
 }
 
 async function bucketReport(host: Host, bucket: Bucket): Promise<BucketReport> {
-  return must((await bucketReports(host, [bucket]))[0], 'each bucket has a report');
+  const [report] = await bucketReports(host, [bucket]);
+  return must(report, 'each bucket has a report');
 }
 
 async function bucketReports(host: Host, buckets: readonly Bucket[]): Promise<BucketReport[]> {
   const directories = buckets.map(({ directory }) => directory);
   const paths = await directoryPaths(host.pool.index, host.clock, directories);
-  const exposures = await (await bucketAccess()).exposures(host, buckets);
+  const access = await bucketAccess();
+  const exposures = await access.exposures(host, buckets);
   return buckets.map((bucket) => {
     const { name, directory, owner, madeDirectory, files, createdSeconds, versioning = null } = bucket;
     const path = paths.get(directory);
@@ -198,17 +198,18 @@ export const bucketOperations = [
     answer: pageSchema(bucketReportSchema),
     route: {
       merge(pages, { after }) {
+        // Each partition of a split bucket lists it.
+        const all = pages.flatMap((page) => page.items);
+        const distinct = new Map(all.map((report) => [report.bucket, report]));
         const { items, next } = pageOf(
-          // Each partition of a split bucket lists it.
-          [...new Map(pages.flatMap((page) => page.items).map((report) => [report.bucket, report])).values()],
+          [...distinct.values()],
           ({ bucket }) => bucket,
           after,
           (report) => report,
         );
-        return {
-          items,
-          next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null),
-        };
+        const hasMore = pages.some((page) => page.next !== null);
+        const last = items.at(-1)?.bucket ?? null;
+        return { items, next: next ?? (hasMore ? last : null) };
       },
     },
     async run(host, { after }) {
@@ -232,17 +233,18 @@ export const bucketOperations = [
     async run(host, { name }) {
       const bucket = bucketNamed(host.store, name);
       // The ranges must be shown even if one of their partitions does not answer.
-      const totals = host.cluster
-        ? await host.cluster.ranges.uploadTotals(bucket).catch(ignoreFailure)
-        : [(await host.store.uploads.totals()).get(bucket.directory)];
+      let totals;
+      if (host.cluster === undefined) {
+        const byDirectory = await host.store.uploads.totals();
+        totals = [byDirectory.get(bucket.directory)];
+      } else {
+        totals = await host.cluster.ranges.uploadTotals(bucket).catch(ignoreFailure);
+      }
       const uploads = totals && summariseUploads(totals);
       const ranges = host.cluster && (await rangesReport(host, name));
-      return {
-        ...ranges,
-        ...(await bucketReport(host, bucket)),
-        ...(await bucketAccess()).accessReport(host, bucket),
-        uploads,
-      };
+      const report = await bucketReport(host, bucket);
+      const { accessReport } = await bucketAccess();
+      return { ...ranges, ...report, ...accessReport(host, bucket), uploads };
     },
   }),
   operation({

@@ -99,7 +99,8 @@ export const rangeOperations = [
     async run(host, { name, to, at, force }) {
       host.migrations.checkIdle(name);
       const cluster = clusterOf(host);
-      await cluster.ranges.split(name, at, to === undefined ? await cluster.byLoad() : [cluster.existing(to)], force);
+      const candidates = to === undefined ? await cluster.byLoad() : [cluster.existing(to)];
+      await cluster.ranges.split(name, at, candidates, force);
       return rangesReport(host, name);
     },
   }),

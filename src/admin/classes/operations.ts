@@ -50,7 +50,7 @@ const defineFields = {
   disks: about('A group of disks, or an empty text for all disks.', v.optional(text)),
 };
 
-const WHAT = 'storage classes cannot be changed';
+const REFUSAL = 'storage classes cannot be changed';
 
 /** Returns a name as S3 spells it. @throws OperatingError EINVAL */
 function parseClassName(text: string): string {
@@ -66,24 +66,23 @@ function refuseIfRulesName({ namespace }: Pool, name: string): void {
     throw new OperatingError(
       'EBUSY',
       `the class ${name} is in use: a lifecycle rule of bucket "${bucket.name}" moves objects to it`,
-      {
-        hint: 'Change that rule with "ostraka lifecycle set", or remove it.',
-      },
+      { hint: 'Change that rule with "ostraka lifecycle set", or remove it.' },
     );
   }
 }
 
 async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise<ClassChange> {
-  const members = membersOf(pool, WHAT);
+  const members = membersOf(pool, REFUSAL);
   const { classes } = pool.namespace;
   const name = parseClassName(request.name);
   const { row, created } = await members.exclusively(async () => {
     const old = classes.defined.all().find((each) => each.name === name);
     const { k, m } = request.code === undefined ? (old ?? classes.defined.get()) : parseCode(request.code);
     const group = request.disks === undefined ? (old?.group ?? '') : parseGroup(request.disks);
-    const { compression: compressionLevel = old?.compressionLevel ?? 0 } = request;
+    const compressionLevel = request.compression ?? old?.compressionLevel ?? 0;
     const definition = { name, k, m, group, compressionLevel };
     checkDefinition(classes.defined, definition, members.membership.members);
+
     // The setting comes first, so that every blob after the new definition has it.
     const changesSetting =
       name === STANDARD_CLASS &&
@@ -91,13 +90,13 @@ async function define(pool: Pool, request: Parsed<typeof defineFields>): Promise
     if (changesSetting) await pool.changeSettings({ compressionLevel });
     return { row: await members.defineClass(definition, changesSetting), created: old === undefined };
   });
-  const index = indexSpread(members.membership).spare;
-  const warnings = [
-    ...(row.m === 0 ? [`the class ${name} has no parity, so the loss of one disk loses its data.`] : []),
-    ...(row.m > index
-      ? [`the index survives the loss of only ${plural(index, 'disk')}, and no class can survive more than the index.`]
-      : []),
-  ];
+  const indexSpare = indexSpread(members.membership).spare;
+  const warnings: string[] = [];
+  if (row.m === 0) warnings.push(`the class ${name} has no parity, so the loss of one disk loses its data.`);
+  if (row.m > indexSpare) {
+    const disks = plural(indexSpare, 'disk');
+    warnings.push(`the index survives the loss of only ${disks}, and no class can survive more than the index.`);
+  }
   return { ...describeClass(pool, row), created, converting: await startConversion(pool), warnings };
 }
 
@@ -105,7 +104,7 @@ async function regroup(
   pool: Pool,
   request: { readonly group: string; readonly disks: readonly string[] },
 ): Promise<GroupChange> {
-  const members = membersOf(pool, WHAT);
+  const members = membersOf(pool, REFUSAL);
   const group = parseGroup(request.group);
   const found = request.disks.map((name) => memberNamed(pool, name).number);
   const disks = [...new Set(found)];
@@ -166,7 +165,7 @@ export const classOperations = [
     route: { definition: 'existing' },
     audit: { fields: ['name'] },
     async run({ pool }, { name }) {
-      membersOf(pool, WHAT);
+      membersOf(pool, REFUSAL);
       refuseIfRulesName(pool, parseClassName(name));
       await pool.services?.renewal.releaseNow();
       await pool.namespace.classes.remove(parseClassName(name));
@@ -183,7 +182,7 @@ export const classOperations = [
     answer: pathClassSchema,
     audit: { fields: ['path', 'ino', 'name'] },
     async run({ pool }, request) {
-      membersOf(pool, WHAT);
+      membersOf(pool, REFUSAL);
       const { ino } = await findPlace(pool, request);
       await pool.namespace.classes.set(ino, parseClassName(request.name));
       await startConversion(pool);
@@ -198,7 +197,10 @@ export const classOperations = [
     changes: false,
     request: placeFields,
     answer: pathClassSchema,
-    run: async ({ pool }, place) => show(pool, (await findPlace(pool, place)).ino),
+    async run({ pool }, place) {
+      const { ino } = await findPlace(pool, place);
+      return show(pool, ino);
+    },
   }),
   operation({
     name: 'class-search',
@@ -210,7 +212,7 @@ export const classOperations = [
     answer: nothing,
     audit: { when: never },
     async run({ pool }) {
-      membersOf(pool, WHAT);
+      membersOf(pool, REFUSAL);
       const { classes } = pool.namespace;
       // A pool without classes has weaker blobs if it has borrowed them, or has gone back to an index from before a
       // conversion.

@@ -57,13 +57,12 @@ export async function recordServiceFailure(
  */
 export async function deliverWithoutDaemon(folders: Folders, pool: PoolIdentity, log: Log): Promise<void> {
   const endMs = systemClock.monotonicMs() + CRASH_RETRY_MS;
-  for (
-    let attempt = 1;
-    systemClock.monotonicMs() < endMs && (await exists(receiversPath(folders, pool.name)));
-    attempt++
-  ) {
+  for (let attempt = 1; systemClock.monotonicMs() < endMs; attempt++) {
+    const hasReceivers = await exists(receiversPath(folders, pool.name));
+    if (!hasReceivers) return;
     const store = await EventStore.open(folders, pool, log);
     if (store === undefined) return;
+
     const dispatcher = new Dispatcher({ folders, pool, store, clock: systemClock, log });
     await dispatcher.dispatch();
     // A receiver that hangs must not keep the lock from the next daemon.

@@ -28,12 +28,13 @@ export async function nodeMountpoint(
   verb: 'status' | 'writers',
 ): Promise<string | null> {
   const client = await reachNodeMount(folders, pool);
-  const late = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client?.close());
+  const cancelTimeout = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client?.close());
   try {
-    const answer = client?.request({ verb });
-    return (await (verb === 'status' ? answer?.catch(ignoreFailure) : answer))?.mountpoint ?? null;
+    const asked = client?.request({ verb });
+    const answer = await (verb === 'status' ? asked?.catch(ignoreFailure) : asked);
+    return answer?.mountpoint ?? null;
   } finally {
-    late();
+    cancelTimeout();
     client?.close();
   }
 }

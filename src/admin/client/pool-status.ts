@@ -79,32 +79,29 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition, st
   const status = await daemonStatus(folders, definition);
   if (status === undefined) return;
   const { daemon_pid: pid, mountpoint, work } = status;
+  if (pid === null) return;
+
   // Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes
   // by itself.
-  if (pid !== null && staysOpen && work === SERVED_BACKUP) return stopServedBackup(folders, definition);
-  if (pid !== null && work !== null) {
+  if (staysOpen && work === SERVED_BACKUP) return stopServedBackup(folders, definition);
+  if (work !== null) {
     throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
       hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
     });
   }
-  if (pid !== null && mountpoint === null) {
+  if (mountpoint === null) {
     throw new OperatingError(
       'EBUSY',
       `pool "${definition.name}" is already served without a mount, by process ${pid}`,
-      {
-        hint: `Stop it first: ostraka stop ${definition.name}`,
-      },
+      { hint: `Stop it first: ostraka stop ${definition.name}` },
     );
   }
-  if (pid !== null) {
-    throw new OperatingError(
-      'EBUSY',
-      `pool "${definition.name}" is already mounted at ${mountpoint ?? '?'}, by process ${pid}`,
-      {
-        hint: `Unmount it first: ostraka unmount ${definition.name}`,
-      },
-    );
-  }
+
+  throw new OperatingError(
+    'EBUSY',
+    `pool "${definition.name}" is already mounted at ${mountpoint}, by process ${pid}`,
+    { hint: `Unmount it first: ostraka unmount ${definition.name}` },
+  );
 }
 
 /** A failure means that the daemon is already closing. The locks on the disks cover that time. */
@@ -135,7 +132,8 @@ export async function openWhenFree<T>(
   open: () => Promise<T>,
 ): Promise<T> {
   const startMs = systemClock.monotonicMs();
-  for (let limitMs = OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_POLL_MS)) {
+  let limitMs = OWNER_LIMIT_MS;
+  for (;;) {
     await refuseServedPool(folders, definition, staysOpen);
     try {
       await refuseWaitingMount(definition);
@@ -144,11 +142,13 @@ export async function openWhenFree<T>(
       if (!isErrno(error, 'EBUSY')) throw error;
       const owner = staysOpen ? await ownerOf(definition) : undefined;
       const waitedMs = systemClock.monotonicMs() - startMs;
-      if (owner !== undefined && (await processTitle(owner)).startsWith(`ostraka ${SERVED_BACKUP} `)) {
+      const title = owner === undefined ? '' : await processTitle(owner);
+      if (title.startsWith(`ostraka ${SERVED_BACKUP} `)) {
         limitMs = Math.min(waitedMs + OWNER_LIMIT_MS, SERVED_BACKUP_LIMIT_MS);
       }
       if (waitedMs > limitMs) throw error;
     }
+    await systemClock.sleep(OWNER_POLL_MS);
   }
 }
 
@@ -167,10 +167,14 @@ async function offlineStatus(folders: Folders, definition: PoolDefinition): Prom
  * @throws OperatingError EBUSY
  */
 export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinition): Promise<void> {
-  if (lastMountpoint === null || !(await isWaitingMount(lastMountpoint, name).catch(orElse(false)))) return;
+  if (lastMountpoint === null) return;
+  const isWaiting = await isWaitingMount(lastMountpoint, name).catch(orElse(false));
+  if (!isWaiting) return;
   throw new OperatingError('EBUSY', `pool "${name}" is mounted, and its daemon is being replaced`, {
     path: lastMountpoint,
-    hint: `Try again in a moment. If this persists, the mount has no daemon. Remove it with: umount -f -l ${lastMountpoint}`,
+    hint:
+      'Try again in a moment. If this persists, the mount has no daemon. ' +
+      `Remove it with: umount -f -l ${lastMountpoint}`,
   });
 }
 
@@ -187,7 +191,9 @@ export async function refuseOpenPool(definition: PoolDefinition): Promise<void> 
     'EBUSY',
     `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`,
     {
-      hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
+      hint:
+        'It may be shutting down, so try again in a moment. If this persists, ' +
+        'run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
     },
   );
 }
@@ -212,7 +218,9 @@ function isStale(mountpoint: string): Promise<boolean> {
  * runs.
  */
 export async function cleanDeadMount({ lastMountpoint }: PoolDefinition): Promise<boolean> {
-  return lastMountpoint !== null && (await isStale(lastMountpoint)) && (await cleanStaleMount(lastMountpoint)) > 0;
+  if (lastMountpoint === null || !(await isStale(lastMountpoint))) return false;
+  const cleaned = await cleanStaleMount(lastMountpoint);
+  return cleaned > 0;
 }
 
 /** Resolves when the process has exited, even if it is still a zombie. In a container, process 1 may never reap it. */

@@ -27,9 +27,9 @@ export async function refuseBareDirectories(
   const real = async (path: string): Promise<string> => (await physical(path)).path;
   const isMounted = (point: string): boolean =>
     mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
-  const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter(
-    (point) => point !== '/' && !isMounted(point),
-  );
+  const configured = await configuredMountpoints();
+  const mountpoints = await Promise.all(configured.map(real));
+  const unmounted = mountpoints.filter((point) => point !== '/' && !isMounted(point));
   for (const disk of directories) {
     const path = await real(disk);
     const bare = unmounted.find((point) => liesIn(path, point));

@@ -33,6 +33,7 @@ export async function checkNewDisk(
   } else if (members.some(({ member }) => member.voter && isStoreAddress(member.directory))) {
     throw notAStore(path);
   }
+
   const candidate = await checkCandidate(path, 'data', dryRun);
   const staying = members.filter(({ member }) => member.role === 'data' && member.number !== replaces);
   const others = await Promise.all(
@@ -44,6 +45,10 @@ export async function checkNewDisk(
   );
   const answering = others.flatMap(({ directory, fileSystem }) => (fileSystem === undefined ? [] : [directory]));
   await claimForOwner(path, answering, dryRun);
+
   const shared = await sharedDeviceWarnings([...others, { ...candidate, zone }], { involving: candidate.directory });
-  return [...fileSystemWarnings([candidate]), ...shared, ...(dryRun ? [] : await tryStores([path]))];
+  const warnings = [...fileSystemWarnings([candidate]), ...shared];
+  if (dryRun) return warnings;
+  const storeWarnings = await tryStores([path]);
+  return [...warnings, ...storeWarnings];
 }

@@ -145,17 +145,14 @@ export const diskOperations = [
         throw new OperatingError(
           'EBUSY',
           `disk ${found.number} may hold data that only the index from before the recovery knew`,
-          {
-            hint: 'Accept the recovery with "ostraka recover --discard-unknown" first, or add --force.',
-          },
+          { hint: 'Accept the recovery with "ostraka recover --discard-unknown" first, or add --force.' },
         );
       }
+
       const gone = await members.remove(found.number, request.force);
       if (!gone) await startJob(pool, 'heal');
-      return {
-        ...answer(pool, pool.diskSet.membership.members.find(({ number }) => number === found.number) ?? found),
-        gone,
-      };
+      const member = pool.diskSet.membership.members.find(({ number }) => number === found.number) ?? found;
+      return { ...answer(pool, member), gone };
     },
   }),
   operation({
@@ -195,6 +192,7 @@ export const diskOperations = [
       if (pool.log.external !== undefined) {
         throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
       }
+
       const members = await prepare(host);
       await members.placeIndex(name);
       // From now on, only a backup outlasts the loss of the whole group.

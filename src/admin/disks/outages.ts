@@ -48,16 +48,20 @@ export async function changeOutage(host: Host, name: string, offline: boolean): 
   const { diskSet } = pool;
   if (pool.log.external !== undefined) {
     throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
-      hint: 'Stop or start the store itself. The cluster works without it. One that was declared failed needs "ostraka disk drain".',
+      hint:
+        'Stop or start the store itself. The cluster works without it. ' +
+        'One that was declared failed needs "ostraka disk drain".',
     });
   }
+
   const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
   const { number, id, role, voter, directory } = memberNamed(pool, name);
   const before = { path: diskSet.disk(number)?.directory ?? directory, offline: outages.has(id) };
   const warnings = offline ? await takeOffline(host, outages, number) : [];
   // The background services start heal when the disk has returned.
   if (!offline) await outages.remove(id).then(() => probeDisksNow(host));
-  const { disk, reason } = setMember(pool, number);
+
+  const { disk, reason } = memberNumbered(pool, number);
   const state = { present: disk !== undefined, taken_offline: outages.has(id), reason: reason?.message ?? null };
   return {
     disk: { number, id, role, voter, path: disk?.directory ?? before.path, ...state },
@@ -67,7 +71,7 @@ export async function changeOutage(host: Host, name: string, offline: boolean): 
   };
 }
 
-function setMember({ diskSet }: Pool, number: number): SetMember {
+function memberNumbered({ diskSet }: Pool, number: number): SetMember {
   const found = diskSet.members().find(({ member }) => member.number === number);
   if (found === undefined) throw new OperatingError('ENOENT', `disk ${number} has just left the pool`);
   return found;
@@ -76,9 +80,10 @@ function setMember({ diskSet }: Pool, number: number): SetMember {
 async function takeOffline(host: Host, outages: PlannedOutages, number: number): Promise<string[]> {
   const { pool } = host;
   const { diskSet } = pool;
-  if (outages.has(setMember(pool, number).member.id)) return [];
+  if (outages.has(memberNumbered(pool, number).member.id)) return [];
   const members = membersOf(pool, 'a disk cannot be taken offline', 'It was mounted read-only. Unmount it first.');
   await probeDisksNow(host);
+
   const open = diskSet.disk(number)?.directory;
   const realPath = open === undefined ? undefined : await realpath(open).catch(ignoreFailure);
   await members.exclusively(async () => {
@@ -86,22 +91,22 @@ async function takeOffline(host: Host, outages: PlannedOutages, number: number):
     await refuseNeededForReads(pool, number);
     // A voter may have fallen behind while the blobs were counted.
     refuseNeededForWrites(pool, number);
-    const { member, disk } = setMember(pool, number);
+    const { member, disk } = memberNumbered(pool, number);
     const directory = disk?.directory ?? member.directory;
     await outages.add(member.id, directory);
     diskSet.reportFailure(number, takenOffline(directory));
   });
   // This ends an attempt to open the disk that was already running.
   await probeDisksNow(host);
+
   const closed = realPath === undefined || (await becomesUnused(realPath));
-  return [
-    ...(closed
-      ? []
-      : [
-          `disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`,
-        ]),
-    ...(await exposureWarnings(pool)),
-  ];
+  const warnings = await exposureWarnings(pool);
+  if (!closed) {
+    warnings.unshift(
+      `disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`,
+    );
+  }
+  return warnings;
 }
 
 /** Names the classes with parity that survive no further loss, according to the status. */
@@ -132,13 +137,15 @@ function otherDisks({ diskSet }: Pool, number: number): SetMember[] {
 
 function needed(number: number, why: string): OperatingError {
   return new OperatingError('EBUSY', `disk ${number} cannot be taken offline: ${why}`, {
-    hint: 'Bring back the other disks and let heal finish ("ostraka status" shows both), or unmount the pool for the work.',
+    hint:
+      'Bring back the other disks and let heal finish ("ostraka status" shows both), ' +
+      'or unmount the pool for the work.',
   });
 }
 
 function refuseNeededForWrites(pool: Pool, number: number): void {
   const { membership } = pool.diskSet;
-  const { role, state, voter } = setMember(pool, number).member;
+  const { role, state, voter } = memberNumbered(pool, number).member;
   if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} was declared failed, and is not in use`);
   // The drain would continue by rebuilding the disk's shards from the others.
   if (state === 'draining') {
@@ -146,6 +153,7 @@ function refuseNeededForWrites(pool: Pool, number: number): void {
       hint: 'Remove it once it is empty, or stop the drain with "ostraka disk drain --cancel".',
     });
   }
+
   const { defined } = pool.namespace.classes;
   const others = otherDisks(pool, number).map(({ member }) => member.number);
   const remainders =
@@ -157,6 +165,7 @@ function refuseNeededForWrites(pool: Pool, number: number): void {
     const title = defined.areUsed ? `the class ${short.need.name}` : 'the pool';
     throw needed(number, `${title} needs ${plural(short.need.k, 'disk')} to read and write, and ${leftText(short)}`);
   }
+
   const majority = votersNeeded(membership);
   const voters = pool.log
     .voters()
@@ -171,7 +180,7 @@ async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
   const others = otherDisks(pool, number).map(({ disk }) => disk);
   // After the sync, the index lists every shard that the disk has received.
   await namespace.syncAll();
-  if (setMember(pool, number).member.role !== 'data') return;
+  if (memberNumbered(pool, number).member.role !== 'data') return;
   const blobs = await blobsThatNeed(index, systemClock, diskSet, number);
   if (blobs > 0) throw needed(number, `${plural(blobs, 'blob')} could not be read without it`);
   // The count misses blobs that were written in the meantime. Those have enough shards elsewhere if the other disks
@@ -186,16 +195,17 @@ async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
  */
 async function becomesUnused(directory: string): Promise<boolean> {
   const prefix = directory.replace(/\/?$/, '/');
-  for (
-    const endMs = systemClock.monotonicMs() + CLOSE_LIMIT_MS;
-    systemClock.monotonicMs() < endMs;
-    await systemClock.sleep(CLOSE_POLL_MS)
-  ) {
-    let used = false;
-    for (const descriptor of await readdir('/proc/self/fd').catch(orElse([]))) {
-      used ||= `${await readlink(`/proc/self/fd/${descriptor}`).catch(orElse(''))}/`.startsWith(prefix);
+  const endMs = systemClock.monotonicMs() + CLOSE_LIMIT_MS;
+  while (systemClock.monotonicMs() < endMs) {
+    const descriptors = await readdir('/proc/self/fd').catch(orElse([]));
+    let isUsed = false;
+    for (const descriptor of descriptors) {
+      const target = await readlink(`/proc/self/fd/${descriptor}`).catch(orElse(''));
+      isUsed = `${target}/`.startsWith(prefix);
+      if (isUsed) break;
     }
-    if (!used) return true;
+    if (!isUsed) return true;
+    await systemClock.sleep(CLOSE_POLL_MS);
   }
   return false;
 }

@@ -29,7 +29,9 @@ export async function previewNewDisk(
       warnings.push(`disk ${member.number} cannot be measured, so the figures leave it out.`);
     }
   }
-  const after = new Forecast([...disks, { ...added, ...(await capacityAt(added.directory)), active: true }]);
+
+  const capacity = await capacityAt(added.directory);
+  const after = new Forecast([...disks, { ...added, ...capacity, active: true }]);
   const codes = previewCodes(after, defined.all(), [added.group], new Forecast(disks));
   return { codes, warnings: [...warnings, ...after.warnings(defined.all())] };
 }

@@ -76,16 +76,20 @@ function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
     ]);
     return open(cause, `The pool is ${status.health}. ${worst.message}`, `status ${pool}`, 'disks');
   }
-  for (const { host, message } of hosts) {
-    return open(
-      JSON.stringify([hosts, Math.floor(now / DAY_SECONDS)]),
-      `Host "${host}": ${message}`,
-      `cluster status ${clusterOf(pool)}`,
-    );
+
+  const [troubledHost] = hosts;
+  if (troubledHost !== undefined) {
+    const { host, message } = troubledHost;
+    const cause = JSON.stringify([hosts, Math.floor(now / DAY_SECONDS)]);
+    return open(cause, `Host "${host}": ${message}`, `cluster status ${clusterOf(pool)}`);
   }
-  for (const { path, number } of status.disks.filter((disk) => fleeting?.has(disk.path))) {
+
+  const fleetingDisk = status.disks.find((disk) => fleeting?.has(disk.path));
+  if (fleetingDisk !== undefined) {
+    const { path, number } = fleetingDisk;
     return open(path, `The disk ${path} ${fleeting?.get(path)}.`, `disk replace ${pool} ${number} NEW`, 'disks');
   }
+
   const sentence = survivalSentence(status);
   if (survival?.known !== true) return open('unknown', sentence, `status ${pool}`);
   if (survival.on_one_device) {
@@ -111,6 +115,7 @@ function rebuild({
   if (rebuildObstacles === undefined) {
     return open('unknown', 'It is not known yet whether a dead disk could be rebuilt.', `doctor ${pool}`);
   }
+
   const blocked = [...rebuildObstacles].flatMap(([disk, obstacles]) =>
     obstacles.map((obstacle) => ({ disk, ...obstacle })),
   );
@@ -120,24 +125,27 @@ function rebuild({
     const which = [...rebuildObstacles.values()].every(({ length }) => length > 0)
       ? 'A dead disk'
       : `If disk ${first.disk} died, it`;
-    const message = `${which} could not be rebuilt on the others, ${risk}: ${first.text}. Dismiss this if you keep a spare disk at hand.`;
+    const message =
+      `${which} could not be rebuilt on the others, ${risk}: ${first.text}. ` +
+      'Dismiss this if you keep a spare disk at hand.';
     return open(cause, message, `disk add ${pool} DIR`, 'disks');
   }
+
   if (rebuildAfterSeconds === 0) {
     return open('off', `A dead disk is not rebuilt automatically, ${risk}.`, `settings ${pool} rebuild-after=1h`);
   }
   return covered(
-    `The other disks have the room to rebuild any one disk, and begin when it has been dead for ${spanText(rebuildAfterSeconds)}.`,
+    'The other disks have the room to rebuild any one disk, ' +
+      `and begin when it has been dead for ${spanText(rebuildAfterSeconds)}.`,
   );
 }
 
 function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
   const failing = disks.filter((disk) => disk.hardware?.smart === 'failing');
   const [first] = failing;
+  if (first === undefined) return undefined;
   const message = `The device of ${failing.map(({ path }) => path).join(', ')} predicts its own failure.`;
-  return (
-    first && open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks')
-  );
+  return open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks');
 }
 
 function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence): Verdict {
@@ -145,15 +153,18 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence
   const isRecent = last !== undefined && Math.abs(now - last) < SCRUB_OVERDUE_SECONDS;
   if (scrubIntervalSeconds === 0) {
     const message = isRecent
-      ? `The last scrub ended ${spanText(now - last)} ago, but the pool has no scrub schedule. Dismiss this if a timer starts the scrubs.`
+      ? `The last scrub ended ${spanText(now - last)} ago, but the pool has no scrub schedule. ` +
+        'Dismiss this if a timer starts the scrubs.'
       : 'The pool has no scrub schedule, so damage to files that nobody reads can grow until it cannot be repaired.';
     return open(isRecent ? 'unscheduled' : 'none', message, `settings ${pool} scrub-interval=30d`, 'scrub-schedule');
   }
+
   if (isRecent) {
     return covered(
       `A scrub verified all data ${spanText(now - last)} ago, and one starts every ${spanText(scrubIntervalSeconds)}.`,
     );
   }
+
   const since = last === undefined ? 'yet' : `for ${spanText(now - last)}`;
   return open(
     `overdue ${last}`,
@@ -170,20 +181,21 @@ function snapshots({ status: { pool, snapshots: state }, now, scheduled, schedul
     const message = 'The pool takes no snapshots by a schedule, so a file that is deleted or overwritten is gone.';
     return open('none', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
   }
+
   const age =
     last === undefined
       ? 'The schedule has taken no snapshot yet.'
       : `The schedule took its last snapshot ${spanText(now - last)} ago.`;
   const isLate = last === undefined || now - last > 2 * PERIOD_DAYS[shortest] * DAY_SECONDS;
   if (isLate || scheduleFailure !== undefined) {
-    return open(
-      `late ${last}`,
-      `${age}${scheduleFailure === undefined ? '' : ` It fails: ${scheduleFailure}.`}`,
-      `tasks ${pool}`,
-    );
+    const message = scheduleFailure === undefined ? age : `${age} It fails: ${scheduleFailure}.`;
+    return open(`late ${last}`, message, `tasks ${pool}`);
   }
   if (PERIOD_DAYS[shortest] <= 1) return covered(age);
-  const message = `The schedule takes only ${shortest} snapshots, so a mistake can cost up to ${plural(PERIOD_DAYS[shortest], 'day')} of work.`;
+
+  const message =
+    `The schedule takes only ${shortest} snapshots, ` +
+    `so a mistake can cost up to ${plural(PERIOD_DAYS[shortest], 'day')} of work.`;
   return open(shortest, message, `snapshot schedule ${pool} --daily 30`, 'snapshot-schedule');
 }
 
@@ -193,7 +205,8 @@ function history({ status: { pool, snapshots: state }, now, scheduled: [first] }
   const spans = schedule ? activePeriods(schedule).map((period) => (schedule[period] - 1) * PERIOD_DAYS[period]) : [];
   if (first !== undefined && Math.max(0, ...spans) >= HISTORY_DAYS_MIN) {
     return covered(
-      `No client can change a snapshot. The schedule keeps them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
+      'No client can change a snapshot. ' +
+        `The schedule keeps them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
     );
   }
   const message = 'The pool keeps no snapshots for two weeks, so a client that encrypts files may be noticed too late.';
@@ -202,8 +215,9 @@ function history({ status: { pool, snapshots: state }, now, scheduled: [first] }
 
 function intruder({ status: { backups } }: Evidence): Verdict | undefined {
   const message =
-    'Whoever controls this machine can delete its snapshots, and every backup that it can write to. Keep one backup on a disk that is ' +
-    'unplugged, in a bucket with Object Lock, or behind a restricted ssh key. The pool does not verify that, so dismiss this once it is so.';
+    'Whoever controls this machine can delete its snapshots, and every backup that it can write to. ' +
+    'Keep one backup on a disk that is unplugged, in a bucket with Object Lock, or behind a restricted ssh key. ' +
+    'The pool does not verify that, so dismiss this once it is so.';
   // Without a backup, the point `backup` says what to do first.
   return backups?.length ? open(backups.map(({ target }) => target).join(' '), message, null, 'backups') : undefined;
 }
@@ -234,11 +248,13 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
       'backups',
     );
   }
+
   if (failure !== null) {
     return open(`failed ${good?.at}`, `Backup "${name}" has failed: ${failure.message}.`, run, 'backups');
   }
   if (good === null) return open('new', `Backup "${name}" has made no complete copy yet.`, run, 'backups');
   if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
+
   const age = `Backup "${name}" has a good copy of ${backup.path} that is ${spanText(now - good.at)} old`;
   if (every !== null) return covered(`${age}, and runs every ${spanText(every)}.`);
   // The point returns when the operator has forgotten the backup for a month.
@@ -252,7 +268,9 @@ function isElsewhere(address: string, { fleeting, ownHosts = [] }: Evidence): bo
     ? (new URLSearchParams(address.split('?')[1]).get('endpoint') ?? 'https://s3')
     : address;
   const host = URL.canParse(url) ? new URL(url).hostname : '';
-  return host === '' || !(isLoopbackHost(host) || ownHosts.includes(host.replace(/^\[|\]$/g, '').toLowerCase()));
+  if (host === '') return true;
+  const bareHost = host.replace(/^\[|\]$/g, '').toLowerCase();
+  return !isLoopbackHost(host) && !ownHosts.includes(bareHost);
 }
 
 function offSite(evidence: Evidence): Verdict | undefined {
@@ -266,8 +284,10 @@ function offSite(evidence: Evidence): Verdict | undefined {
   }
   // The point of that backup is open.
   if (remote.length > 0 || candidates.length === 0) return undefined;
+
   const message =
-    'Every backup is attached to this machine, and would burn with it. Dismiss this if you keep its disk in another building.';
+    'Every backup is attached to this machine, and would burn with it. ' +
+    'Dismiss this if you keep its disk in another building.';
   return open(candidates.map(({ target }) => target).join(' '), message, addBackup(pool), 'backup-add');
 }
 
@@ -279,7 +299,9 @@ function poolKey({ status: { pool }, poolKeys }: Evidence): Verdict {
 }
 
 function backupKey({ status: { pool } }: Evidence, name: string, fingerprint: string): Verdict {
-  const message = `Nothing restores backup "${name}" without its key. Dismiss this once the key and the recovery sheet are away from this machine.`;
+  const message =
+    `Nothing restores backup "${name}" without its key. ` +
+    'Dismiss this once the key and the recovery sheet are away from this machine.';
   return open(fingerprint, message, `backup sheet ${pool} ${name}`, 'backups');
 }
 
@@ -289,21 +311,25 @@ function alerts({ status, now, receivers, hosts }: Evidence): Verdict {
   if (typeof receivers === 'string') {
     return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);
   }
+
   // A disk that has gone is only a warning.
   const wanting = receivers.filter(({ level }) => level !== 'critical');
   if (wanting.length === 0) {
     const message = 'The pool warns nobody, so disks can fail one after the other without anyone noticing.';
     return open('none', message, `alert add ${owner} --mail ADDRESS --smtp SERVER`, 'alert-add');
   }
+
   const failing = wanting.find(({ error }) => error !== null);
   if (failing !== undefined) {
     const message = `Alerts do not reach ${failing.receiver}: ${failing.error}.`;
     return open(`failing ${failing.id} ${failing.delivered_at}`, message, `alert test ${owner}`, 'alerts');
   }
+
   const [latest] = wanting.toSorted((a, b) => (b.delivered_at ?? 0) - (a.delivered_at ?? 0));
   if (typeof latest?.delivered_at === 'number') {
     return covered(`${latest.receiver} accepted a message ${spanText(now - latest.delivered_at)} ago.`);
   }
+
   // The nodes of a cluster send its tests, and no partition learns of them.
   const remedy = cluster === undefined ? '' : ' Dismiss this once a test has arrived.';
   return open(
@@ -321,30 +347,32 @@ function running({ status: { pool, state } }: Evidence): Verdict | undefined {
 }
 
 export function examine(evidence: Evidence): Finding[] {
-  type Row = readonly [Threat, id: string, Verdict | undefined];
-  const rows: Row[] = [
-    ['disk', 'redundancy', redundancy(evidence)],
-    ['disk', 'rebuild', rebuild(evidence)],
-    ['disk', 'smart', hardware(evidence)],
-    ['disk', 'scrub', scrub(evidence)],
-    ['deletion', 'snapshots', snapshots(evidence)],
-    ['ransomware', 'history', history(evidence)],
-    ['ransomware', 'intruder', intruder(evidence)],
-    ['fire', 'backup', coverage(evidence)],
-    ...(evidence.status.backups ?? []).map((backup): Row => [
-      'fire',
-      `backup:${backup.name}`,
-      backupState(evidence, backup),
-    ]),
-    ['fire', 'off-site', offSite(evidence)],
-    ['key', 'pool-key', poolKey(evidence)],
-    ...[...evidence.backupKeys].map(([name, fingerprint]): Row => [
-      'key',
-      `backup-key:${name}`,
-      backupKey(evidence, name, fingerprint),
-    ]),
-    ['silence', 'alerts', alerts(evidence)],
-    ['silence', 'running', running(evidence)],
-  ];
-  return rows.flatMap(([threat, id, verdict]) => (verdict === undefined ? [] : [{ id, threat, ...verdict }]));
+  const findings: Finding[] = [];
+  const add = (threat: Threat, id: string, verdict: Verdict | undefined): void => {
+    if (verdict !== undefined) findings.push({ id, threat, ...verdict });
+  };
+
+  add('disk', 'redundancy', redundancy(evidence));
+  add('disk', 'rebuild', rebuild(evidence));
+  add('disk', 'smart', hardware(evidence));
+  add('disk', 'scrub', scrub(evidence));
+
+  add('deletion', 'snapshots', snapshots(evidence));
+  add('ransomware', 'history', history(evidence));
+  add('ransomware', 'intruder', intruder(evidence));
+
+  add('fire', 'backup', coverage(evidence));
+  for (const backup of evidence.status.backups ?? []) {
+    add('fire', `backup:${backup.name}`, backupState(evidence, backup));
+  }
+  add('fire', 'off-site', offSite(evidence));
+
+  add('key', 'pool-key', poolKey(evidence));
+  for (const [name, fingerprint] of evidence.backupKeys) {
+    add('key', `backup-key:${name}`, backupKey(evidence, name, fingerprint));
+  }
+
+  add('silence', 'alerts', alerts(evidence));
+  add('silence', 'running', running(evidence));
+  return findings;
 }

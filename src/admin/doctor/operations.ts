@@ -24,8 +24,10 @@ import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from 
 async function isInOwnBucket({ store }: Host, address: string): Promise<boolean> {
   const { bucket: name, prefix } = parseStoreAddress(address);
   const bucket = store.buckets.get(name);
-  const options = { prefix: `${prefix && `${prefix}/`}ostraka-backup.`, delimiter: '', after: '', limit: 1 };
-  return bucket !== undefined && (await store.list(bucket, options)).objects.length > 0;
+  if (bucket === undefined) return false;
+  const headerPrefix = prefix === '' ? 'ostraka-backup.' : `${prefix}/ostraka-backup.`;
+  const { objects } = await store.list(bucket, { prefix: headerPrefix, delimiter: '', after: '', limit: 1 });
+  return objects.length > 0;
 }
 
 async function fleetingPlaces(
@@ -42,9 +44,8 @@ async function fleetingPlaces(
     survival?.on_one_device === true ? [] : places.filter(isDirectoryAddress),
   );
   for (const address of addresses.filter(isStoreAddress)) {
-    if (await isInOwnBucket(host, address).catch(orElse(false))) {
-      found.set(address, 'lies in a bucket of this pool, and is lost with it');
-    }
+    const isInPool = await isInOwnBucket(host, address).catch(orElse(false));
+    if (isInPool) found.set(address, 'lies in a bucket of this pool, and is lost with it');
   }
   return found;
 }
@@ -53,12 +54,16 @@ async function findings(host: Host): Promise<Finding[]> {
   const { pool, clock, backups, events, scheduler } = host;
   const status = await host.status();
   const definitions = await backups.definitions.all().catch(orElse([]));
-  const backupKeys = definitions.flatMap(({ name, target: { key, sealed, address } }) =>
-    key?.master === undefined && sealed === undefined
-      ? []
-      : [[name, key?.slot ? slotFingerprint(key.slot) : address] as const],
-  );
-  return (await import('./examine.js')).examine({
+  const addresses = definitions.map(({ target }) => target.address);
+  const backupKeys = new Map<string, string>();
+  for (const { name, target } of definitions) {
+    const { key, sealed, address } = target;
+    const isEncrypted = key?.master !== undefined || sealed !== undefined;
+    if (isEncrypted) backupKeys.set(name, key?.slot === undefined ? address : slotFingerprint(key.slot));
+  }
+
+  const { examine } = await import('./examine.js');
+  return examine({
     status,
     now: clock.now().seconds,
     scrubs: pool.jobs.history('scrub'),
@@ -70,12 +75,8 @@ async function findings(host: Host): Promise<Finding[]> {
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
     hosts: host.cluster && (host.cluster.shared?.outages().hosts ?? []),
-    backupKeys: new Map(backupKeys),
-    fleeting: await fleetingPlaces(
-      host,
-      status,
-      definitions.map(({ target }) => target.address),
-    ),
+    backupKeys,
+    fleeting: await fleetingPlaces(host, status, addresses),
     ownHosts: [
       hostname().toLowerCase(),
       ...Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address)),
@@ -95,7 +96,8 @@ async function report({ pool, cluster }: Host, found: readonly Finding[]): Promi
     found.map((finding): Point => {
       const { id, threat, state, message, command, action } = finding;
       const shown = state === 'open' && marks.includes(markOf(finding)) ? 'dismissed' : state;
-      return { id, threat, state: shown, message, command, action, ...(cluster && { partition: cluster.partition }) };
+      const point: Point = { id, threat, state: shown, message, command, action };
+      return cluster === undefined ? point : { ...point, partition: cluster.partition };
     }),
   );
 }

@@ -74,8 +74,9 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
     shards: location.shards.map(({ disk }) => (disk === 0 ? null : disk)),
   }));
   const named = new Set(blobs.flatMap(({ shards }) => shards));
+  const row = await metadataStore.inode(ino);
   return {
-    class: classes.nameOf(classOf((await metadataStore.inode(ino)) ?? { flags: 0 })),
+    class: classes.nameOf(classOf(row ?? { flags: 0 })),
     size: page.size,
     pending_bytes: page.pendingBytes,
     extents: page.extents,
@@ -92,9 +93,9 @@ type Attribute = (typeof ATTRIBUTES)[number];
 /** Joins values into a list that fits into an attribute. A truncated list ends with an ellipsis. */
 function listed(values: Iterable<string | number>): string {
   const text = [...values].join(',');
-  return text.length < XATTR_VALUE_BYTES_MAX
-    ? text
-    : `${text.slice(0, text.lastIndexOf(',', XATTR_VALUE_BYTES_MAX - 5))},…`;
+  if (text.length < XATTR_VALUE_BYTES_MAX) return text;
+  const lastComma = text.lastIndexOf(',', XATTR_VALUE_BYTES_MAX - 5);
+  return `${text.slice(0, lastComma)},…`;
 }
 
 /**
@@ -103,7 +104,10 @@ function listed(values: Iterable<string | number>): string {
  */
 export async function describeInode(pool: Pool, ino: number, name: string): Promise<string | undefined> {
   const wanted = ATTRIBUTES.find((each) => each === name);
-  if (wanted === undefined || !isRegular((await pool.namespace.getattr(ino)).mode)) return undefined;
+  if (wanted === undefined) return undefined;
+  const { mode } = await pool.namespace.getattr(ino);
+  if (!isRegular(mode)) return undefined;
+
   let extents = 0;
   const codes = new Set<string>();
   const blobs = new Set<number>();
@@ -121,6 +125,7 @@ export async function describeInode(pool: Pool, ino: number, name: string): Prom
     from = page.next;
     await systemClock.yield();
   }
+
   const paths = diskPaths(pool);
   const values: Record<Attribute, () => string> = {
     code: () => listed(codes),
@@ -139,5 +144,8 @@ export const whereOperation = operation({
   changes: false,
   request: { ...placeFields, from: about('The `next` of the previous page.', v.optional(integer(0), 0)) },
   answer: whereAnswerSchema,
-  run: async ({ pool }, request) => whereIs(pool, (await findPlace(pool, request)).ino, request.from),
+  async run({ pool }, request) {
+    const { ino } = await findPlace(pool, request);
+    return whereIs(pool, ino, request.from);
+  },
 });

@@ -69,10 +69,12 @@ export class ApiServer {
       this.#document ??= Buffer.from(JSON.stringify(openApiDocument(table, await packageVersion())));
       return bytesResponse(200, 'application/json', this.#document);
     }
+
     const operation = table.get(name);
     const secret = bearerToken(request);
     const digest = secret && digestOf(secret);
-    const token = digest === undefined ? undefined : (await readTokens(index)).find(({ sha256 }) => sha256 === digest);
+    const tokens = digest === undefined ? [] : await readTokens(index);
+    const token = tokens.find(({ sha256 }) => sha256 === digest);
     const deny = (status: number, message: string, hint?: string): Promise<S3Response> => {
       const denied = { user: token && userOf(token), reason: message };
       request.record({
@@ -89,21 +91,22 @@ export class ApiServer {
     if ((token.expires_at ?? Infinity) <= clock.now().seconds) {
       return deny(401, `the token "${token.name}" has expired`);
     }
+
     const outOfScope = operation && scopeRefusal(token, operation, table);
     if (outOfScope !== undefined) return deny(403, outOfScope);
     await request.admit(userOf(token));
     if (operation === undefined) {
       throw new OperatingError('ENOENT', 'there is no such operation', { hint: `${API_PATH}openapi.json lists them.` });
     }
+
     const types = isRead(request) ? queryTypes(operation) : undefined;
     if (types === undefined && request.method !== 'POST') {
       return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });
     }
+
     const query = parseQuery(request.url.slice(path.length + 1));
-    const parsed = table.parse({
-      ...(types === undefined ? await bodyFields(request, query) : queryFields(query, types)),
-      verb: name,
-    });
+    const fields = types === undefined ? await bodyFields(request, query) : queryFields(query, types);
+    const parsed = table.parse({ ...fields, verb: name });
     const refusal = requestRefusal(token, parsed, table);
     return refusal === undefined ? this.#running.run(() => this.#run(request, token, parsed)) : deny(403, refusal);
   }
@@ -135,16 +138,16 @@ export class ApiServer {
   async #complete(first: Asked, send: (call: Asked) => Promise<unknown>, connection: AbortSignal): Promise<unknown> {
     const { steps } = first.operation;
     let total = await send(first);
-    for (
-      let next = steps?.next(total, first.request);
-      steps && next && !connection.aborted;
-      next = steps.next(total, first.request)
-    ) {
-      total = steps.join(total, await send(this.#options.table.parse({ ...next, verb: steps.verb })));
-      const [name, list] =
-        Object.entries(fieldsOf(total)).find(([, each]) => Array.isArray(each) && each.length > GATHERED_ITEMS_MAX) ??
-        [];
-      if (name === undefined || !Array.isArray(list)) continue;
+    if (steps === undefined) return total;
+    for (;;) {
+      const next = steps.next(total, first.request);
+      if (next === undefined || connection.aborted) break;
+      const step = await send(this.#options.table.parse({ ...next, verb: steps.verb }));
+      total = steps.join(total, step);
+
+      const overlong = overlongList(total);
+      if (overlong === undefined) continue;
+      const { name, list } = overlong;
       // A change must not be abandoned for the length of its report.
       if (isChange(first)) {
         total = { ...fieldsOf(total), [name]: list.slice(0, GATHERED_ITEMS_MAX) };
@@ -156,6 +159,14 @@ export class ApiServer {
     }
     return total;
   }
+}
+
+/** Returns the first field of an answer that has too many items. */
+function overlongList(answer: unknown): { name: string; list: unknown[] } | undefined {
+  for (const [name, list] of Object.entries(fieldsOf(answer))) {
+    if (Array.isArray(list) && list.length > GATHERED_ITEMS_MAX) return { name, list };
+  }
+  return undefined;
 }
 
 /** A parameter that is silently ignored could turn a dry run into a real one. */

@@ -42,6 +42,7 @@ export class AdminClient {
         hint: "Give the console's URL, such as https://nas.example.com:9001.",
       });
     }
+
     if (!/^[!-~]+$/.test(token.trim())) {
       throw new OperatingError('EINVAL', 'the token is empty, or has characters that no token has');
     }
@@ -50,11 +51,13 @@ export class AdminClient {
     }
     this.#base = new URL(url.href.replace(/(\/api\/v1)?\/*$/, API_PATH));
     this.#http = new HttpClient(url);
-    this.#headers = {
+
+    const headers: Record<string, string> = {
       authorization: `Bearer ${token.trim()}`,
       'content-type': 'application/json',
-      ...(pool && { [POOL_HEADER]: pool }),
     };
+    if (pool !== undefined) headers[POOL_HEADER] = pool;
+    this.#headers = headers;
   }
 
   /**
@@ -62,7 +65,8 @@ export class AdminClient {
    * @throws OperatingError the server's error, or ENOTCONN if the server cannot be reached
    */
   async call<V extends Verb>(verb: V, fields: InputOf<V>, { task, signal }: CallOptions = {}): Promise<AnswerOf<V>> {
-    const headers = { ...this.#headers, ...(task !== undefined && { [TASK_HEADER]: task }) };
+    const headers = { ...this.#headers };
+    if (task !== undefined) headers[TASK_HEADER] = task;
     let status: number;
     let body: string;
     try {
@@ -75,7 +79,9 @@ export class AdminClient {
         signal,
         silenceMs: SILENCE_MS,
       });
-      [status, body] = [response.statusCode ?? 0, (await readBody(response)).toString()];
+      status = response.statusCode ?? 0;
+      const bytes = await readBody(response);
+      body = bytes.toString();
     } catch (thrown) {
       signal?.throwIfAborted();
       throw new OperatingError(
@@ -86,19 +92,19 @@ export class AdminClient {
         },
       );
     }
+
     const answer = v.safeParse(v.pipe(v.string(), v.parseJson()), status === 202 ? 'null' : body);
     if (status < 300 && answer.success) return answer.output as AnswerOf<V>;
     const failure = v.safeParse(v.object({ error: errorSchema }), answer.output);
     if (failure.success) throw errorFrom(failure.output.error);
+
     // A cluster's node that finds no leader answers with an S3 error, and a proxy with a page of its own.
     const reason = /<Message>([^<]*)/.exec(body)?.[1] ?? `it answered with the status ${status}`;
     if (status >= 502) throw new OperatingError('ENOTCONN', `${this.#base.origin} is unavailable: ${reason}`);
     throw new OperatingError(
       'EPROTO',
       `${this.#base.origin} answered with the status ${status}, and not as the admin API does`,
-      {
-        hint: "Give the console's address, and not that of the S3 server.",
-      },
+      { hint: "Give the console's address, and not that of the S3 server." },
     );
   }
 }

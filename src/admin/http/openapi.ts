@@ -31,7 +31,8 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
     // Generators make a boolean constant into invalid code, or into a text.
     if (typeof rest.const === 'boolean') return { ...rest, type: 'boolean', const: undefined };
     const format = FORMATS[String(type)];
-    return name === '$schema' ? undefined : format === undefined ? value : { ...fieldsOf(value), format };
+    if (name === '$schema') return undefined;
+    return format === undefined ? value : { ...fieldsOf(value), format };
   }) as JsonSchema;
 }
 
@@ -42,27 +43,25 @@ export function jsonSchemaOf(schema: v.GenericSchema): JsonSchema {
 export function queryTypes({ changes, request, steps, name }: Operation): ReadonlyMap<string, unknown> | undefined {
   const { properties = {} } = jsonSchemaOf(v.object(request));
   const types = new Map(Object.entries(properties).map(([field, schema]) => [field, fieldsOf(schema).type]));
-  return changes === false && steps?.verb !== name && [...types.values()].every((type) => SCALARS.includes(type))
-    ? types
-    : undefined;
+  const arePlain = [...types.values()].every((type) => SCALARS.includes(type));
+  const isLaterStep = steps?.verb === name;
+  return changes === false && arePlain && !isLaterStep ? types : undefined;
 }
 
 /** Says which tokens may call an operation. */
 export function accessText({ name, access, changes, discloses, extraScope }: Operation): string {
-  return [
-    ACCESS[access].named ? `The token's scope must name \`${name}\`.` : [],
-    extraScope === undefined
-      ? []
-      : `For a request with a path on the server, the scope must also name \`${extraScope.name}\`.`,
-    Object.entries(IMPLIED[name] ?? {}).map(
-      ([other, fields]) =>
-        `${fields.length === 0 ? 'The' : `With \`${fields.join('` or `')}\`, the`} scope must also cover \`${other}\`.`,
-    ),
-    changes === true || discloses === true ? 'A read-only token is refused.' : [],
-    typeof changes === 'function' ? 'A read-only token may send only requests that change nothing.' : [],
-  ]
-    .flat()
-    .join(' ');
+  const sentences: string[] = [];
+  if (ACCESS[access].named) sentences.push(`The token's scope must name \`${name}\`.`);
+  if (extraScope !== undefined) {
+    sentences.push(`For a request with a path on the server, the scope must also name \`${extraScope.name}\`.`);
+  }
+  for (const [other, fields] of Object.entries(IMPLIED[name] ?? {})) {
+    const opening = fields.length === 0 ? 'The' : `With \`${fields.join('` or `')}\`, the`;
+    sentences.push(`${opening} scope must also cover \`${other}\`.`);
+  }
+  if (changes === true || discloses === true) sentences.push('A read-only token is refused.');
+  if (typeof changes === 'function') sentences.push('A read-only token may send only requests that change nothing.');
+  return sentences.join(' ');
 }
 
 const camelCase = (name: string): string => name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
@@ -84,7 +83,9 @@ export function openApiDocument({ all }: OperationTable, version: string): objec
     const isGet = queryTypes(operation) !== undefined;
     schemas[`${title}Answer`] = jsonSchemaOf(operation.answer);
     if (!isGet) schemas[`${title}Request`] = request;
+
     const query = Object.entries(isGet ? (request.properties ?? {}) : {});
+    const headers = steps === undefined ? ['Pool'] : ['Pool', 'Task'];
     const described = {
       operationId: camelCase(name),
       summary,
@@ -96,7 +97,7 @@ export function openApiDocument({ all }: OperationTable, version: string): objec
           required: request.required?.includes(field),
           schema,
         })),
-        ...['Pool', ...(steps === undefined ? [] : ['Task'])].map((each) => reference('parameters', each)),
+        ...headers.map((each) => reference('parameters', each)),
       ],
       requestBody: isGet ? undefined : { required: true, content: content(`${title}Request`) },
       responses: {

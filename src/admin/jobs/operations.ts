@@ -65,6 +65,7 @@ async function dedupOptions(pool: Pool, { path, ...options }: JobOptions = {}): 
       'Give a present directory. The run includes its snapshots.',
     );
   }
+
   const { ino, isDirectory, name } = await lookUp(pool, path, 'directory');
   if (!isDirectory) refuse('ENOTDIR', `${path} is not a directory`);
   return name === undefined ? options : { ...options, directory: ino };
@@ -114,11 +115,13 @@ export const jobOperations = [
     changes: false,
     request: {},
     answer: v.object({ items: v.array(taskSchema) }),
-    run: async ({ pool }) => ({
-      items: (await pool.namespace.tasks.statuses()).map(({ name, what, state, succeededAt = null, reason = null }) => {
+    async run({ pool }) {
+      const statuses = await pool.namespace.tasks.statuses();
+      const items = statuses.map(({ name, what, state, succeededAt = null, reason = null }) => {
         return { name, description: what, state, last_success_at: succeededAt, reason };
-      }),
-    }),
+      });
+      return { items };
+    },
   }),
   operation({
     name: 'clock-trust',
@@ -151,7 +154,8 @@ export const jobOperations = [
       action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
       options: about(
         '`rate` in bytes per second and `priority` (low, normal or high), which a start also changes in a running job; ' +
-          'for a scrub `within`, the seconds in which it must end; for a check `depth` and `repair`; for an export `path`; for dedup `path` and `dryRun`.',
+          'for a scrub `within`, the seconds in which it must end; for a check `depth` and `repair`; ' +
+          'for an export `path`; for dedup `path` and `dryRun`.',
         v.optional(v.record(text, v.unknown())),
       ),
     },

@@ -47,13 +47,14 @@ async function takeStep(
   if (cluster === undefined || (members.length < 2 && next?.partition === undefined)) {
     return lifecycle.step(bucket, dryRun, next);
   }
+
   const partition = next?.partition ?? Math.min(...members);
   if (partition !== cluster.partition) {
-    return v.parse(
-      lifecycleStepSchema,
-      await cluster.ask(partition, { verb: 'lifecycle-step', bucket, dryRun, next: { ...START, ...next, partition } }),
-    );
+    const cursor = { ...START, ...next, partition };
+    const answer = await cluster.ask(partition, { verb: 'lifecycle-step', bucket, dryRun, next: cursor });
+    return v.parse(lifecycleStepSchema, answer);
   }
+
   const own = await lifecycle.step(bucket, dryRun, next);
   const following = own.next === undefined ? members.find((each) => each > partition) : partition;
   return following === undefined

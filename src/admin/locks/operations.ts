@@ -131,7 +131,10 @@ export const lockOperations = [
     changes: false,
     request: placeFields,
     answer: lockReportSchema,
-    run: async ({ pool }, place) => report(pool, (await findPlace(pool, place)).ino),
+    async run({ pool }, place) {
+      const { ino } = await findPlace(pool, place);
+      return report(pool, ino);
+    },
   }),
   operation({
     name: 'lock-pool',

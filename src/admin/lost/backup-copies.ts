@@ -55,15 +55,12 @@ export class BackupCopies {
     path: readonly string[],
     unverified: boolean,
   ): Promise<BackupCopies> {
-    const states = new Map((await site.states(path)).map(({ state, snapshot }) => [state.id as string, snapshot]));
-    const points = (await destination.points()).map((point) => ({ ...point, snapshot: states.get(point.state) }));
-    return new BackupCopies(
-      pool,
-      destination,
-      (await rowAt(pool.namespace.metadataStore, stored(path)))?.ino ?? 0,
-      points,
-      unverified,
-    );
+    const kept = await site.states(path);
+    const states = new Map(kept.map(({ state, snapshot }) => [state.id as string, snapshot]));
+    const listed = await destination.points();
+    const points = listed.map((point) => ({ ...point, snapshot: states.get(point.state) }));
+    const top = await rowAt(pool.namespace.metadataStore, stored(path));
+    return new BackupCopies(pool, destination, top?.ino ?? 0, points, unverified);
   }
 
   async #nameIn(
@@ -74,9 +71,13 @@ export class BackupCopies {
     const row = await tree.member(ino);
     let place = row && (await tree.placeOf(row));
     if (row !== undefined && place === undefined) {
-      await tree.walk((link) => void (link.ino === ino && (place = link.place)));
+      await tree.walk((link) => {
+        if (link.ino === ino) place = link.place;
+      });
     }
-    return place && { name: await missingAt(tree, place, { start: 0, end: row?.size ?? 0 }), tree };
+    if (place === undefined) return undefined;
+    const name = await missingAt(tree, place, { start: 0, end: row?.size ?? 0 });
+    return { name, tree };
   }
 
   async candidatesFor({ inode, state }: LostFile): Promise<Candidate[]> {
@@ -85,10 +86,10 @@ export class BackupCopies {
       const found = point.snapshot && (await this.#nameIn(point.snapshot, inode.ino));
       if (found !== undefined) candidates.unshift({ point, ...found });
     }
-    const own = await this.#nameIn(
-      this.pool.namespace.snapshots.all().find(({ id }) => id === state.id) ?? state,
-      inode.ino,
-    );
+
+    const snapshot = this.pool.namespace.snapshots.all().find(({ id }) => id === state.id);
+    const own = await this.#nameIn(snapshot ?? state, inode.ino);
+    if (own === undefined) return candidates;
     const earlier = this.points.filter(({ at }) => at < inode.ctime.seconds);
     const later = this.points.filter(({ at }) => at >= inode.ctime.seconds);
     const ends = [
@@ -96,17 +97,18 @@ export class BackupCopies {
       ...later.slice(-POINTS_AT_EACH_END),
       ...earlier.slice(-POINTS_AT_EACH_END),
     ];
-    return own === undefined
-      ? candidates
-      : [...candidates, ...[...new Set(ends)].map((point) => ({ point, name: own.name }))];
+    for (const point of new Set(ends)) candidates.push({ point, name: own.name });
+    return candidates;
   }
 
   async #isUnchanged({ state, inode: row }: LostFile, tree: SavedTree, { start, end }: Span): Promise<boolean> {
     const { metadataStore } = this.pool.namespace;
     const base = { state: tree.state, row: await tree.row(row.ino) };
     for (let at = start; at < end;) {
-      const [first] = (await metadataStore.exclusively(() => piecesFrom(metadataStore.index, { state, row }, base, at)))
-        .pieces;
+      const { pieces } = await metadataStore.exclusively(() =>
+        piecesFrom(metadataStore.index, { state, row }, base, at),
+      );
+      const [first] = pieces;
       if (first?.kind !== 'keep' || first.offset !== at) return false;
       at += first.bytes;
     }
@@ -143,7 +145,8 @@ export class BackupCopies {
     let start = offset;
     let isProved = true;
     for (const { bytes: length, data } of lost.pieces) {
-      const range = { start, end: (start += length) };
+      const range = { start, end: start + length };
+      start = range.end;
       let copy = whole && { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) };
       if (data === undefined) copy ??= await this.#read(candidate, range);
       const part = data ?? copy?.data;
@@ -154,6 +157,7 @@ export class BackupCopies {
       isProved &&= isSame || copy === undefined || sameTime(copy.ctime, inode.ctime);
       parts.push(part);
     }
+
     const all = Buffer.concat(parts);
     const read = async (at: number, count: number): Promise<Buffer> => all.subarray(at - offset, at - offset + count);
     const hasDigests = await matchesDigests(this.pool.diskSet.membership.poolId, lost, { read }).catch(ignoreFailure);

@@ -22,18 +22,22 @@ export async function putBackFrom(
   work: Work,
 ): Promise<PutBackResult> {
   const backup = await backups.definitions.get(name);
-  const lostNow = async () => (await lostBlobs(pool)).add(GIVEN_UP);
+  const lostNow = async () => {
+    const blobs = await lostBlobs(pool);
+    return blobs.add(GIVEN_UP);
+  };
   const measure = async (): Promise<{ count: number; bytes: number }> => {
     const sum = { count: 0, bytes: 0 };
     for await (const { bytes } of filesWith(pool, await lostNow())) {
-      sum.count = sum.count + 1;
-      sum.bytes = sum.bytes + bytes;
+      sum.count++;
+      sum.bytes += bytes;
     }
     return sum;
   };
   const before = await measure();
   const repairs = new SharedRepairs(pool);
   if (before.count > 0) checkDisks(pool.diskSet);
+
   const { hasUnverified } = await changing(pool, (open) =>
     backups.readFrom(backup.target, backup.limit, work, async (destination) => {
       const copies = await BackupCopies.open(pool, backups.site, destination, backup.path, unverified);
@@ -53,15 +57,13 @@ export async function putBackFrom(
   const left = await measure();
   const { files } = await list(pool, await lostNow());
   const paths = files.map(({ path, ino }) => (path === null ? `(inode ${ino})` : `/${toText(path)}`));
-  return {
-    files: Math.max(0, before.count - left.count),
-    bytes: Math.max(0, before.bytes - left.bytes),
-    ...(left.count > 0 && { incomplete: { count: left.count, paths } }),
-    notes:
-      left.count > 0 && hasUnverified
-        ? ['Some copies agree only in their size and modification time. --unverified accepts them.']
-        : [],
-  };
+  const repaired = { files: Math.max(0, before.count - left.count), bytes: Math.max(0, before.bytes - left.bytes) };
+  if (left.count === 0) return { ...repaired, notes: [] };
+
+  const notes = hasUnverified
+    ? ['Some copies agree only in their size and modification time. --unverified accepts them.']
+    : [];
+  return { ...repaired, incomplete: { count: left.count, paths }, notes };
 }
 
 interface Dependencies {
@@ -75,11 +77,12 @@ async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: 
   let candidates: Candidate[] | undefined;
   const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
     if (lostBytesOf(lost.pieces) === 0) return Buffer.concat(lost.pieces.flatMap(({ data }) => data ?? []));
-    let data: Buffer | undefined;
-    for (const candidate of (candidates ??= await copies.candidatesFor(file))) {
-      data ??= await copies.fetch(file, lost, candidate);
+    candidates ??= await copies.candidatesFor(file);
+    for (const candidate of candidates) {
+      const data = await copies.fetch(file, lost, candidate);
+      if (data !== undefined) return data;
     }
-    return data;
+    return undefined;
   };
   // A given-up extent can be longer than a blob. Its rest then follows in another pass.
   for (let from = 0; from < Infinity;) {
@@ -90,7 +93,9 @@ async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: 
       const bytes = lost.location === undefined ? Math.min(blobBytes, lost.extent.bytes) : lost.extent.bytes;
       const rest = bytes < lost.extent.bytes ? [{ bytes: lost.extent.bytes - bytes, data: undefined }] : [];
       work.gauge.advance({ count: 0, bytes });
-      if (await repairs.share(lost)) continue;
+
+      const isShared = await repairs.share(lost);
+      if (isShared) continue;
       const data = await findCopy(
         rest.length === 0 ? lost : { ...lost, extent: { ...lost.extent, bytes }, pieces: [{ bytes, data: undefined }] },
       );

@@ -37,9 +37,8 @@ export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: bo
  */
 export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise<void> {
   const repair = async (id: FileId): Promise<void> => {
-    for await (const lost of (await LostFile.open({ ...pool, clock: systemClock }, id)).lostExtents()) {
-      await repairs.share(lost);
-    }
+    const file = await LostFile.open({ ...pool, clock: systemClock }, id);
+    for await (const lost of file.lostExtents()) await repairs.share(lost);
   };
   for await (const id of filesWith(pool, repairs.blobs)) await repair(id).catch(ignoreFailure);
 }
@@ -98,25 +97,20 @@ export async function list(pool: Pool, blobs: ReadonlySet<BlobId>, after: FileId
   const { index } = pool;
   const found: Omit<ListedLoss, 'path'>[] = [];
   for await (const file of filesWith(pool, blobs)) {
-    if (
-      (file.ino - after.ino || (file.snapshot ?? 0) - (after.snapshot ?? 0)) > 0 &&
-      found.push(file) > LOST_FILES_MAX
-    ) {
-      break;
-    }
+    const comesLater = file.ino === after.ino ? (file.snapshot ?? 0) > (after.snapshot ?? 0) : file.ino > after.ino;
+    if (comesLater) found.push(file);
+    if (found.length > LOST_FILES_MAX) break;
   }
+
   const shown = found.slice(0, LOST_FILES_MAX);
   const live = shown.flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : []));
   const paths = await pathsByInode(index, systemClock, live);
   const files: ListedLoss[] = [];
   for (const file of shown) {
-    files.push({
-      ...file,
-      path:
-        (file.snapshot === undefined
-          ? paths.get(file.ino)
-          : await pathInSnapshot(index, systemClock, { ...file, snapshot: file.snapshot })) ?? null,
-    });
+    const { ino, snapshot } = file;
+    const path =
+      snapshot === undefined ? paths.get(ino) : await pathInSnapshot(index, systemClock, { ...file, snapshot });
+    files.push({ ...file, path: path ?? null });
   }
   return { files, more: found.length > shown.length };
 }

@@ -19,7 +19,10 @@ export const lostOperations = [
       after: about('The last file of the previous page.', v.optional(fileIdSchema)),
     },
     answer: lostListSchema,
-    run: async ({ pool }, { givenUp, after }) => (await import('./lost-files.js')).listLost(pool, givenUp, after),
+    async run({ pool }, { givenUp, after }) {
+      const { listLost } = await import('./lost-files.js');
+      return listLost(pool, givenUp, after);
+    },
   }),
   operation({
     name: 'lost-put-back',
@@ -30,8 +33,10 @@ export const lostOperations = [
     request: { file: fileIdSchema, copy: v.pipe(text, v.startsWith('/')), unverified: v.optional(flag, false) },
     answer: putBackSchema,
     audit: { fields: ['file', 'copy', 'unverified'], answer: ['bytes', 'verified_by'] },
-    run: async ({ pool }, { file, copy, unverified }) =>
-      (await import('./lost-files.js')).putBackFile(pool, file, copy, unverified),
+    async run({ pool }, { file, copy, unverified }) {
+      const { putBackFile } = await import('./lost-files.js');
+      return putBackFile(pool, file, copy, unverified);
+    },
   }),
   operation({
     name: 'lost-from-backup',
@@ -58,6 +63,9 @@ export const lostOperations = [
     request: { files: v.pipe(v.array(fileIdSchema), v.maxLength(LOST_FILES_MAX)) },
     answer: v.object({ bytes: count }),
     audit: { fields: ['files'], answer: ['bytes'] },
-    run: async ({ pool }, { files }) => (await import('./lost-files.js')).giveUpFiles(pool, files),
+    async run({ pool }, { files }) {
+      const { giveUpFiles } = await import('./lost-files.js');
+      return giveUpFiles(pool, files);
+    },
   }),
 ];

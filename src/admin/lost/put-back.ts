@@ -37,9 +37,8 @@ class Copy {
   async read(offset: number, bytes: number): Promise<Buffer> {
     const data = Buffer.allocUnsafeSlow(bytes);
     const { bytesRead } = await this.handle.read(data, 0, bytes, offset);
-    if (bytesRead !== bytes || (await this.handle.stat({ bigint: true })).ctimeNs !== this.changedNs) {
+    const stats = bytesRead === bytes ? await this.handle.stat({ bigint: true }) : undefined; if (stats?.ctimeNs !== this.changedNs) bigint: true })).ctimeNs !== this.changedNs) {
       refuse('EBUSY', 'the copy has changed while it was being read');
-    }
     return data;
   }
 
@@ -76,7 +75,9 @@ export async function putBack(
     throw asOperatingError(error, { path });
   };
   // Opening a FIFO would block.
-  if (!(await stat(path).catch(failed)).isFile()) refuse('EINVAL', `${path} is not a regular file`);
+  const stats = await stat(path).catch(failed);
+  if (!stats.isFile()) refuse('EINVAL', `${path} is not a regular file`);
+
   const handle = await open(path).catch(failed);
   try {
     const { size, ctimeNs } = await handle.stat({ bigint: true });
@@ -92,19 +93,17 @@ export async function putBack(
     }
     if (extents === 0) refuse('EALREADY', 'the file has no lost data');
     await compareReadable(file, copy);
-    const proofs = [
-      ...(await objectProofs(file, copy)),
-      ...(bytes > 0 && digestedBytes === bytes ? (['shard-digests'] as const) : []),
-    ];
+
+    let proofs = await objectProofs(file, copy);
+    if (bytes > 0 && digestedBytes === bytes) proofs = [...proofs, 'shard-digests'];
     if (bytes > 0 && proofs.length === 0 && !unverified) {
       throw new OperatingError(
         'EPERM',
         'the size and the readable bytes agree, but the pool has no checksum of the lost ones',
-        {
-          hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.',
-        },
+        { hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.' },
       );
     }
+
     for await (const lost of file.lostExtents()) {
       const whole = { bytes: lost.extent.bytes, data: await copy.read(lost.extent.offset, lost.extent.bytes) };
       await repairs.replace(lost, [whole], classOf(file.inode));
@@ -150,7 +149,9 @@ export async function matchesDigests(
 /** Compares the ETag and the checksum of an object, and names those that it has. */
 async function objectProofs({ inode, state }: LostFile, copy: Copy): Promise<PutBack['verified_by']> {
   const { ino, etag, size } = inode;
-  const [object, partsRow] = etag === '' ? [] : [await state.get(objectKey(ino)), await state.get(objectPartsKey(ino))];
+  const isObject = etag !== '';
+  const object = isObject ? await state.get(objectKey(ino)) : undefined;
+  const partsRow = isObject ? await state.get(objectPartsKey(ino)) : undefined;
   const parts = partsRow === undefined ? [] : decodeObjectParts(partsRow);
   const proofs: PutBack['verified_by'][number][] = [];
   if (/^[\da-f]{32}$/.test(etag)) {
@@ -160,12 +161,14 @@ async function objectProofs({ inode, state }: LostFile, copy: Copy): Promise<Put
     const joined = new DigestSet({ algorithms: ['MD5'], chunks: false });
     let at = 0;
     for (const part of parts) {
-      joined.update(Buffer.from((await copy.digest('MD5', at, part.size)) ?? '', 'hex'));
+      const md5 = await copy.digest('MD5', at, part.size);
+      joined.update(Buffer.from(md5 ?? '', 'hex'));
       at += part.size;
     }
     if (`${joined.finish().MD5 ?? ''}-${parts.length}` !== etag) differs('its parts do not give the ETag');
     proofs.push('etag');
   }
+
   const checksum = object && decodeObject(object).checksum;
   const algorithm = CHECKSUM_ALGORITHMS.find((each) => each === checksum?.algorithm);
   if (algorithm === undefined || checksum?.type !== 'FULL_OBJECT') return proofs;

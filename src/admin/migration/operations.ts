@@ -34,7 +34,8 @@ const sourceFields = {
     v.optional(v.object({ ...credentialsSchema.entries, expiresSeconds: v.optional(integer(0)) })),
   ),
   profile: about(
-    "The profile in the daemon's AWS files. It is used without `credentials`, and to renew temporary ones before their `expiresSeconds`.",
+    "The profile in the daemon's AWS files. " +
+      'It is used without `credentials`, and to renew temporary ones before their `expiresSeconds`.',
     v.optional(v.pipe(text, v.regex(PROFILE_NAME))),
   ),
   region: v.optional(v.pipe(text, v.regex(/^[\w-]{1,63}$/))),
@@ -80,22 +81,19 @@ export const migrationOperations = [
     answer: migrationSchema,
     route: { bucket: ({ bucket }) => bucket, creates: true },
     audit: { fields: ['from', 'bucket', 'dryRun', 'delete', 'recopy', 'newAddress'] },
-    run: (
-      { migrations, server },
-      { bucket, dryRun, delete: deletes, recopy: recopies = false, newAddress: hasNewAddress, ...access },
-    ) =>
-      migrations.begin(
-        { ...access, from: normaliseSource(access.from) },
-        {
-          bucket,
-          dryRun,
-          deletes,
-          recopies,
-          hasNewAddress,
-          owner: defaultOwner(),
-          blocksPublic: server?.block_public_access === true,
-        },
-      ),
+    run({ migrations, server }, request) {
+      const { bucket, dryRun, delete: deletes, recopy = false, newAddress, ...access } = request;
+      const source = { ...access, from: normaliseSource(access.from) };
+      return migrations.begin(source, {
+        bucket,
+        dryRun,
+        deletes,
+        recopies: recopy,
+        hasNewAddress: newAddress,
+        owner: defaultOwner(),
+        blocksPublic: server?.block_public_access === true,
+      });
+    },
   }),
   operation({
     name: 'migrate-list',
@@ -108,11 +106,11 @@ export const migrationOperations = [
       merge(pages, { after }) {
         // Several partitions can have made a dry run for a bucket that did not exist.
         const oldestFirst = pages.flatMap((page) => page.items).sort((a, b) => a.started_at - b.started_at);
-        const { items, next } = pageOfRuns([...new Map(oldestFirst.map((run) => [run.bucket, run])).values()], after);
-        return {
-          items,
-          next: next ?? (pages.some((page) => page.next !== null) ? (items.at(-1)?.bucket ?? null) : null),
-        };
+        const newest = new Map(oldestFirst.map((run) => [run.bucket, run]));
+        const { items, next } = pageOfRuns([...newest.values()], after);
+        const hasMore = pages.some((page) => page.next !== null);
+        const last = items.at(-1)?.bucket ?? null;
+        return { items, next: next ?? (hasMore ? last : null) };
       },
     },
     run: ({ migrations }, { after }) => pageOfRuns(migrations.reports(), after),

@@ -47,11 +47,13 @@ export async function openDoomed(directory: string, check: (superblock: Superblo
     throw new OperatingError('ENOENT', 'the directory does not exist', { disk: directory });
   });
   try {
-    check((await identify(opened)).superblock);
+    const beforeLock = await identify(opened);
+    check(beforeLock.superblock);
     await opened.lock();
     // The previous holder of the lock may have changed the disk.
     const identity = await identify(opened);
     check(identity.superblock);
+
     const listing = await listOwn(opened, DISK_LAYOUT);
     return {
       opened,

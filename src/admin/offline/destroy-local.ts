@@ -40,16 +40,17 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
   // The pools "a" and "a-begun" both use recover-a-begun.ostraka, and it may be the other's only index.
   const isUnique = async (other: string | undefined): Promise<boolean> =>
     other === undefined || !(await exists(definitionPath(folders, other)));
-  const files = oneOf(
+  const patterns = [
     `${name}\\.log(\\.1)?`,
     `${literal(basename(outagesPath(folders, pool)))}(\\.new)?`,
     `export-${name}-\\d+\\.ostraka${temporary}`,
     `recover-${name}-lost-files\\.txt`,
-    ...((await isUnique(/^(.+)-begun$/.exec(pool.name)?.[1])) ? [`recover-${name}\\.ostraka${temporary}`] : []),
-    ...((await isUnique(`${pool.name}-begun`)) ? [`recover-${name}-begun\\.ostraka${temporary}`] : []),
-  );
+  ];
+  const shorterName = /^(.+)-begun$/.exec(pool.name)?.[1];
+  if (await isUnique(shorterName)) patterns.push(`recover-${name}\\.ostraka${temporary}`);
+  if (await isUnique(`${pool.name}-begun`)) patterns.push(`recover-${name}-begun\\.ostraka${temporary}`);
   return {
-    files,
+    files: oneOf(...patterns),
     directories: [
       [oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }],
       [oneOf(literal(basename(eventFolder(folders, pool)))), { files: EVENT_FILE_NAME }],
@@ -88,12 +89,14 @@ export async function destroyLocal(
     await removeMemoryReplica(folders, pool);
     // A killed daemon may have used another run directory.
     for (const { socket } of [await daemonPaths(folders, pool), own]) {
-      if ((await lstat(socket).catch(ignoreFailure))?.isSocket() === true) await rm(socket, { force: true });
+      const stats = await lstat(socket).catch(ignoreFailure);
+      if (stats?.isSocket() === true) await rm(socket, { force: true });
       await removeBelow(dirname(socket), {
         files: oneOf(`${literal(name)}\\.pid`),
         directories: [[oneOf(`${literal(name)}\\.opening`), { files: /^ostraka\.lock$/ }]],
       });
     }
+
     await unlinkSocket(folders, pool);
     const replicas: Layout = {
       directories: [[oneOf(poolId), { files: /^working-[\w-]+\.sqlite(\.new)?(-journal|-wal|-shm)?$/ }]],
@@ -104,13 +107,10 @@ export async function destroyLocal(
     for (const { directory } of members) {
       if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreFailure);
     }
-    await removeBelow(folders.config, {
-      files: oneOf(
-        `${literal(name)}\\.json\\.\\d+\\.new`,
-        `${literal(name)}\\.alerts(\\.new)?`,
-        ...(hasCopy ? [] : [`${poolId}\\.share(\\.new)?`]),
-      ),
-    });
+
+    const configFiles = [`${literal(name)}\\.json\\.\\d+\\.new`, `${literal(name)}\\.alerts(\\.new)?`];
+    if (!hasCopy) configFiles.push(`${poolId}\\.share(\\.new)?`);
+    await removeBelow(folders.config, { files: oneOf(...configFiles) });
     await rm(definitionPath(folders, name), { force: true });
     await syncFolder(folders.config);
     await removeDestroyRecord(folders, name);

@@ -72,9 +72,12 @@ export async function destroyPool(options: DestroyOptions): Promise<DestroyResul
   const known = await findDefinition(folders, name);
   if (known?.cluster !== undefined) {
     throw new OperatingError('EBUSY', `pool "${name}" belongs to a cluster, which this command does not destroy`, {
-      hint: `Run "ostraka cluster leave ${known.cluster.name}" on every node. Then delete the cluster's keys in etcd and its prefixes in the stores.`,
+      hint:
+        `Run "ostraka cluster leave ${known.cluster.name}" on every node. ` +
+        `Then delete the cluster's keys in etcd and its prefixes in the stores.`,
     });
   }
+
   const found = await findDestroyRecord(folders, name);
   const earlier = known === undefined || known.poolId === found?.poolId ? found : undefined;
   if (known !== undefined) await refuseMountedPool(folders, known);
@@ -88,21 +91,25 @@ export async function destroyPool(options: DestroyOptions): Promise<DestroyResul
       const skip = (reason: string, missing: boolean): number => skipped.push({ number, path, reason, missing });
       if (outages?.covers(path) === true) {
         skip('it was taken offline', true);
-      } else if (record.foreign.includes(path)) {
+        continue;
+      }
+      if (record.foreign.includes(path)) {
         skip('it belongs to a copy of the pool', false);
-      } else {
-        const other = shared.get(await realpath(path).catch(orElse(path)));
-        if (other !== undefined) {
-          skip(`pool "${other}" on this machine uses it too`, false);
-        } else {
-          try {
-            disks.push(await openDoomed(path, checkMember.bind(undefined, record, disks)));
-          } catch (thrown) {
-            const error = asOperatingError(thrown);
-            if (error.code === 'EBUSY' || error.code === 'ENOTSUP') throw error;
-            skip(error.message, true);
-          }
-        }
+        continue;
+      }
+
+      const other = shared.get(await realPathOf(path));
+      if (other !== undefined) {
+        skip(`pool "${other}" on this machine uses it too`, false);
+        continue;
+      }
+      try {
+        const disk = await openDoomed(path, (superblock) => checkMember(record, disks, superblock));
+        disks.push(disk);
+      } catch (thrown) {
+        const error = asOperatingError(thrown);
+        if (error.code === 'EBUSY' || error.code === 'ENOTSUP') throw error;
+        skip(error.message, true);
       }
     }
     // A member may have been found in another member's directory.
@@ -137,7 +144,7 @@ export async function destroyLeftovers(
   const disks: DoomedDisk[] = [];
   try {
     for (const directory of new Set(directories)) {
-      const real = await realpath(directory).catch(orElse(directory));
+      const real = await realPathOf(directory);
       const check = ({ diskId, diskNumber, membership, settings }: Superblock): void => {
         // A store has no lock that would show whether the cluster still uses it.
         if (settings.cluster !== undefined) {
@@ -150,10 +157,7 @@ export async function destroyLeftovers(
           throw new OperatingError(
             'EEXIST',
             `this is disk ${diskNumber} of pool "${membership.poolName}", not of "${name}"`,
-            {
-              disk: directory,
-              hint: 'Check the directory and the name. Nothing was removed.',
-            },
+            { disk: directory, hint: 'Check the directory and the name. Nothing was removed.' },
           );
         }
         const user = defined.find(({ members }) => members.some(({ id }) => id === diskId));
@@ -164,23 +168,20 @@ export async function destroyLeftovers(
           });
         }
       };
-      if (
-        !(
-          await Promise.all(disks.map(({ opened }) => realpath(opened.directory).catch(orElse(opened.directory))))
-        ).includes(real)
-      ) {
-        disks.push(await openDoomed(directory, check));
-      }
+      const openPaths = await Promise.all(disks.map(({ opened }) => realPathOf(opened.directory)));
+      if (!openPaths.includes(real)) disks.push(await openDoomed(directory, check));
     }
     const resumed = disks.some(({ retired }) => retired);
-    return await carryOut(
-      options,
-      { pool: name, name_on_disks: name, resumed, disks: disks.map(describe), skipped: [] },
-      disks,
-    );
+    const plan = { pool: name, name_on_disks: name, resumed, disks: disks.map(describe), skipped: [] };
+    return await carryOut(options, plan, disks);
   } finally {
     for (const { opened } of disks) await opened.close();
   }
+}
+
+/** The address of a store, and the path of a missing or failed disk, stay as they are. */
+function realPathOf(place: string): Promise<string> {
+  return realpath(place).catch(orElse(place));
 }
 
 async function carryOut(
@@ -215,7 +216,8 @@ async function survey(folders: Folders, definition: PoolDefinition): Promise<Des
     members.map(({ directory }) => directory);
   const foreign = await findForeignDisks(opener, poolId, directoriesOf(definition));
   const own = directoriesOf(definition).filter((directory) => !foreign.has(directory));
-  const membership = (await findPools(opener, own)).pools.find((pool) => pool.membership.poolId === poolId)?.membership;
+  const { pools } = await findPools(opener, own);
+  const membership = pools.find((pool) => pool.membership.poolId === poolId)?.membership;
   // Another machine may have added or removed disks since the definition was written.
   const { members } = membership === undefined ? definition : following(definition, membership);
   const all = await findForeignDisks(opener, poolId, [...directoriesOf(definition), ...directoriesOf({ members })]);
@@ -231,23 +233,18 @@ async function survey(folders: Folders, definition: PoolDefinition): Promise<Des
 /** Finds the witnesses that Ostraka created in the state directory and that have since been removed from the pool. */
 async function formerWitnesses(folders: Folders, { name, poolId }: PoolDefinition, members: Members): Promise<Members> {
   const own = poolPaths(folders, name).witness;
-  const paths = (await readdir(dirname(own)).catch(orElse([]))).map((entry) => join(dirname(own), entry));
+  const entries = await readdir(dirname(own)).catch(orElse([]));
+  const paths = entries.map((entry) => join(dirname(own), entry));
   const ours = paths.filter(
     (path) => path === own || (path.startsWith(`${own}-`) && path.endsWith(`-${poolId.slice(0, 8)}`)),
   );
-  return (await inspectDisks(ours.filter((path) => !members.some(({ directory }) => directory === path)))).flatMap(
-    (found) =>
-      found instanceof OperatingError || found.superblock.membership.poolId !== poolId
-        ? []
-        : [
-            {
-              number: found.superblock.diskNumber,
-              id: found.superblock.diskId,
-              role: 'witness' as const,
-              directory: found.directory,
-            },
-          ],
-  );
+  const former = ours.filter((path) => !members.some(({ directory }) => directory === path));
+  const inspected = await inspectDisks(former);
+  return inspected.flatMap((found) => {
+    if (found instanceof OperatingError || found.superblock.membership.poolId !== poolId) return [];
+    const { diskNumber, diskId } = found.superblock;
+    return [{ number: diskNumber, id: diskId, role: 'witness' as const, directory: found.directory }];
+  });
 }
 
 /** A member may be in another member's directory, because device names change between boots. */
@@ -281,9 +278,8 @@ async function otherDefinitions(folders: Folders, except: string | undefined): P
 async function directoriesOfOthers(folders: Folders, name: string, poolId: Uuid): Promise<Map<string, string>> {
   const found = new Map<string, string>();
   for (const other of await otherDefinitions(folders, name)) {
-    for (const { directory } of other.poolId === poolId ? other.members : []) {
-      found.set(await realpath(directory).catch(orElse(directory)), other.name);
-    }
+    if (other.poolId !== poolId) continue;
+    for (const { directory } of other.members) found.set(await realPathOf(directory), other.name);
   }
   return found;
 }

@@ -51,17 +51,17 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
   const wanted = [...new Set(directories.map(resolvePlace))];
   const { pools, failures } = await findPools(placeOpener(), wanted);
   for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
-  for (const { error } of failures) throw error;
+
+  const [failure] = failures;
+  if (failure !== undefined) throw failure.error;
   const [pool, other] = pools;
   if (pool === undefined || other !== undefined) {
-    throw new OperatingError(
-      'EINVAL',
-      `the disks belong to ${pools.length} pools: ${pools.map(({ membership }) => `"${membership.poolName}"`).join(', ')}`,
-      {
-        hint: 'Import one pool at a time.',
-      },
-    );
+    const names = pools.map(({ membership }) => `"${membership.poolName}"`).join(', ');
+    throw new OperatingError('EINVAL', `the disks belong to ${pools.length} pools: ${names}`, {
+      hint: 'Import one pool at a time.',
+    });
   }
+
   const { membership, missing, superblocks } = pool;
   const { cluster } = pool.settings;
   if (cluster !== undefined) {
@@ -69,10 +69,13 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
       'EINVAL',
       `these stores belong to cluster "${String(cluster)}", and cannot be imported as a pool`,
       {
-        hint: 'Add this machine with "ostraka cluster join". If the cluster has lost its etcd, see "ostraka recover --help".',
+        hint:
+          'Add this machine with "ostraka cluster join". ' +
+          'If the cluster has lost its etcd, see "ostraka recover --help".',
       },
     );
   }
+
   const encrypted = superblocks.some(isEncrypted);
   if (options.force !== true) checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);
@@ -117,16 +120,17 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
 /** A pool that this machine knows without a server keeps its state directory, which may hold a witness. */
 function serverOf(known: PoolDefinition | undefined, found: string | undefined): Pick<PoolDefinition, 'server'> {
   const stateFolder = found ?? known?.server?.stateFolder;
-  return stateFolder === undefined || (known !== undefined && known.server === undefined)
-    ? {}
-    : { server: { ...known?.server, stateFolder } };
+  if (stateFolder === undefined) return {};
+  if (known !== undefined && known.server === undefined) return {};
+  return { server: { ...known?.server, stateFolder } };
 }
 
 /** The definition must not be made from the membership of another history. */
 async function refuseForeignDisks({ poolId }: Membership, directories: readonly string[]): Promise<void> {
-  for (const [disk, { code, message }] of await findForeignDisks(placeOpener(), poolId, directories)) {
-    throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
-  }
+  const [first] = await findForeignDisks(placeOpener(), poolId, directories);
+  if (first === undefined) return;
+  const [disk, { code, message }] = first;
+  throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
 }
 
 /** Refuses a pool whose creation was interrupted. One disk without the unfinished mark proves that it was completed. */
@@ -142,11 +146,15 @@ async function checkFinished({ poolName }: Membership, directories: readonly str
 function checkEnough(membership: Membership, missing: readonly Member[]): void {
   const absent = missing.filter(({ role }) => role === 'data');
   if (absent.length <= membership.m) return;
+  const subject = plural(absent.length, 'of its disks was', 'of its disks were');
+  const directories = absent.map(({ directory }) => directory).join(', ');
   throw new OperatingError(
     'EIO',
-    `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${plural(absent.length, 'of its disks was', 'of its disks were')} not given`,
+    `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${subject} not given`,
     {
-      hint: `At most ${membership.m} may be missing. Also give the disks that were last seen at ${absent.map(({ directory }) => directory).join(', ')}. If they are lost for good, "ostraka import --force" lets you save what remains.`,
+      hint:
+        `At most ${membership.m} may be missing. Also give the disks that were last seen at ${directories}. ` +
+        'If they are lost for good, "ostraka import --force" lets you save what remains.',
     },
   );
 }

@@ -66,18 +66,19 @@ async function reports({ pool, mount, clock }: Host, rows: readonly [number, Quo
     const path = paths.get(quota);
     const bucket = pool.namespace.metadataStore.buckets.get(quota);
     const below = path === undefined ? `?/#${quota}` : toText(path);
-    return {
+    const report: QuotaReport = {
       path: below === '' ? (mountpoint ?? '/') : `${mountpoint ?? ''}/${below}`,
       directory: quota,
       state: row.state === 'active' ? 'active' : 'counting',
       ...figuresOf(row, pool.namespace.metadataStore.quotas.totalUsage(quota, row)),
-      ...(bucket && { bucket: bucket.name }),
     };
+    return bucket === undefined ? report : { ...report, bucket: bucket.name };
   });
 }
 
 async function around(host: Host, ino: number): Promise<QuotaAnswer> {
-  return { quotas: await reports(host, await host.pool.namespace.quotasAround(ino)), next: null };
+  const quotas = await host.pool.namespace.quotasAround(ino);
+  return { quotas: await reports(host, quotas), next: null };
 }
 
 const holderFields = { ...placeFields, bucket: about('A bucket, in place of `path`.', v.optional(text)) };

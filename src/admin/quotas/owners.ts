@@ -36,8 +36,10 @@ function ownerOf(request: Parsed<typeof ownerFields>): OwnerId {
 }
 
 /** Sorts by kind, and ids by their values. */
-const keyOf = ({ kind, name }: QuotaUsage): string =>
-  `${QUOTA_KINDS.indexOf(kind)}:${kind.endsWith('id') ? name.padStart(10, '0') : name}`;
+function keyOf({ kind, name }: QuotaUsage): string {
+  const sortableName = kind === 'uid' || kind === 'gid' ? name.padStart(10, '0') : name;
+  return `${QUOTA_KINDS.indexOf(kind)}:${sortableName}`;
+}
 
 /** Adds up what the partitions report of one quota. */
 function total(first: QuotaUsage, shares: readonly QuotaUsage[], partitions: number): QuotaUsage {
@@ -47,7 +49,8 @@ function total(first: QuotaUsage, shares: readonly QuotaUsage[], partitions: num
   );
   const isPartial = first.kind !== 'bucket' && agreeing.length < partitions;
   const quota = { ...first, bytes_used: sum('bytes_used'), inodes_used: sum('inodes_used') };
-  const state = isPartial ? 'partial' : shares.some((share) => share.state === 'counting') ? 'counting' : 'active';
+  const progress = shares.some((share) => share.state === 'counting') ? 'counting' : 'active';
+  const state = isPartial ? 'partial' : progress;
   return { ...quota, state, nearly_full: isNearlyFull(quota) };
 }
 
@@ -59,7 +62,8 @@ function mergePages(pages: readonly Page<QuotaUsage>[], after: string): Page<Quo
     total(quota, sharesOf(keyOf(quota)), pages.length),
   );
   const last = items.at(-1);
-  return { items, next: next ?? (last !== undefined && pages.some((page) => page.next !== null) ? keyOf(last) : null) };
+  const hasMore = last !== undefined && pages.some((page) => page.next !== null);
+  return { items, next: next ?? (hasMore ? keyOf(last) : null) };
 }
 
 /**
@@ -115,12 +119,8 @@ export const ownerQuotaOperations = [
     run({ pool }, { after, kind, name }) {
       const isWanted = (quota: QuotaUsage): boolean =>
         quota.kind !== 'directory' && quota.kind === (kind ?? quota.kind) && quota.name === (name ?? quota.name);
-      return pageOf(
-        quotaUsage(pool.namespace.metadataStore, 'localUsage').filter(isWanted),
-        keyOf,
-        after,
-        (quota) => quota,
-      );
+      const wanted = quotaUsage(pool.namespace.metadataStore, 'localUsage').filter(isWanted);
+      return pageOf(wanted, keyOf, after, (quota) => quota);
     },
   }),
 ];

@@ -25,7 +25,10 @@ export const alertOperations = [
     answer: v.object({
       items: v.array(v.object({ ...receiverReportSchema.entries, ...deliveryReportSchema.entries })),
     }),
-    run: async (service) => ({ items: (await storeOf(service).receivers()).items }),
+    async run(service) {
+      const { items } = await storeOf(service).receivers();
+      return { items };
+    },
   }),
   alertOperation({
     name: 'alert-add',

@@ -17,7 +17,8 @@ import { ServerRunner } from '../../pool/process/server-runner.js';
  * Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on.
  */
 export function hostNamesOf({ host, domains = [] }: ConsoleSettings): string[] {
-  return [...domains, ...(host === '0.0.0.0' || host === '::' ? [hostname().toLowerCase()] : [])];
+  const listensEverywhere = host === '0.0.0.0' || host === '::';
+  return listensEverywhere ? [...domains, hostname().toLowerCase()] : [...domains];
 }
 
 function loginUrl(settings: ConsoleSettings, serverUrl: string, secret: string): string {
@@ -74,13 +75,10 @@ export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> exten
       });
     }
     if (server === undefined) {
-      throw new OperatingError(
-        'ENOTCONN',
-        `the console is not running: ${failure?.message ?? 'the pool is neither mounted nor served'}`,
-        {
-          hint: failure?.hint,
-        },
-      );
+      const reason = failure?.message ?? 'the pool is neither mounted nor served';
+      throw new OperatingError('ENOTCONN', `the console is not running: ${reason}`, {
+        hint: failure?.hint,
+      });
     }
     const { secret, expiresSeconds } = await create(server);
     return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };

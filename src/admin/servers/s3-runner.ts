@@ -104,7 +104,8 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
   }
 
   #websiteReport(): WebsiteServerReport | null {
-    const { settings, server, failure = server?.workers?.failure } = this.websites;
+    const { settings, server } = this.websites;
+    const failure = this.websites.failure ?? server?.workers?.failure;
     return websiteServerReport(settings, failure === undefined ? server?.url : undefined, failure?.message);
   }
 

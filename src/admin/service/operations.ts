@@ -58,19 +58,18 @@ export const serviceOperations = [
         const differing = rest.flatMap(({ settings }, at) =>
           isDeepStrictEqual(settings, first.settings) ? [] : at + 1,
         );
-        const warnings =
-          differing.length === 0
-            ? []
-            : [`these partitions have other settings than partition 0: ${differing.join(', ')}.`];
-        return { ...first, warnings: [...(first.warnings ?? []), ...warnings] };
+        const warnings = [...(first.warnings ?? [])];
+        if (differing.length > 0) {
+          warnings.push(`these partitions have other settings than partition 0: ${differing.join(', ')}.`);
+        }
+        return { ...first, warnings };
       },
     },
-    run: async ({ pool }, { settings }) => ({
-      pending: (await pool.changeSettings(settings)).map(({ key }) => key),
-      settings: pool.settingsStore.stored,
-      defaults: pool.settingsStore.defaults,
-      warnings: pool.settingsStore.lowered,
-    }),
+    async run({ pool }, { settings }) {
+      const pending = await pool.changeSettings(settings);
+      const { stored, defaults, lowered } = pool.settingsStore;
+      return { pending: pending.map(({ key }) => key), settings: stored, defaults, warnings: lowered };
+    },
   }),
   operation({
     name: 'sync',

@@ -30,7 +30,10 @@ export const serverOperations = [
     request: {},
     answer: nothing,
     audit: { when: () => false },
-    run: async (service) => (await serverOf(service).store(), {}),
+    async run(service) {
+      await serverOf(service).store();
+      return {};
+    },
   }),
   operation({
     name: 'console-password',

@@ -109,12 +109,11 @@ export const snapshotOperations = [
     answer: taskPageSchema(differenceReportSchema, v.null()),
     steps,
     audit: { fields: ['from', 'to'], when: always },
-    run: (host, { from, to }, { connection }) =>
-      host.tasks.begin(
-        connection,
-        'diff',
-        diffTask(host, snapshotNamed(host, from), to === undefined ? to : snapshotNamed(host, to)),
-      ),
+    run(host, { from, to }, { connection }) {
+      const earlier = snapshotNamed(host, from);
+      const later = to === undefined ? undefined : snapshotNamed(host, to);
+      return host.tasks.begin(connection, 'diff', diffTask(host, earlier, later));
+    },
   }),
   operation({
     name: 'snapshot-restore',
@@ -189,7 +188,8 @@ export const snapshotOperations = [
     audit: { fields: ['name', 'until'] },
     run: async (host, { name, until }) => {
       host.pool.namespace.metadataStore.clockWatch.checkForNewLock();
-      return snapshotReport(await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until), host.pool);
+      const held = await host.pool.namespace.snapshots.hold(snapshotNamed(host, name).name, until);
+      return snapshotReport(held, host.pool);
     },
   }),
   operation({

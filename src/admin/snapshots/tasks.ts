@@ -128,19 +128,19 @@ export function deleteTask(host: Host, name: string): PagedTask<never, DeletionS
       if (snapshotNamed(host, name).id !== snapshot.id) {
         throw new OperatingError('ENOENT', `another command has deleted snapshot "${name}"`);
       }
+
       const before = store.savedBytes;
       await store.delete(name);
       log('info', 'a snapshot was deleted', { name });
       const released = store.released().then(() => true);
       released.catch(ignoreFailure);
-      do {
-        task.state = {
-          deleted: true,
-          done_bytes: Math.min(Math.max(0, before - store.savedBytes), total ?? Infinity),
-          total_bytes: total,
-        };
+      for (;;) {
+        const freedBytes = Math.max(0, before - store.savedBytes);
+        task.state = { deleted: true, done_bytes: Math.min(freedBytes, total ?? Infinity), total_bytes: total };
         await task.pace();
-      } while ((await Promise.race([released, clock.sleep(DELETION_POLL_MS)])) !== true);
+        const isReleased = await Promise.race([released, clock.sleep(DELETION_POLL_MS)]);
+        if (isReleased === true) break;
+      }
       task.state = { ...task.state, done_bytes: total ?? task.state.done_bytes };
       await Promise.race([pool.namespace.space.reclaim(), task.cancelled]);
     },

@@ -60,11 +60,14 @@ export class ControlClient implements Client {
    */
   static async connect(path: string): Promise<ControlClient | undefined> {
     const folder = dirname(path);
-    const owner = (await lstat(folder).catch(ignoreFailure))?.uid ?? ownUid();
+    const stats = await lstat(folder).catch(ignoreFailure);
+    const owner = stats?.uid ?? ownUid();
     if (owner !== ownUid()) {
       throw new OperatingError('EACCES', `this directory belongs to user ${owner}`, {
         path: folder,
-        hint: "If the pool is that user's, run the command as that user. Otherwise remove the directory, or set OSTRAKA_RUN_DIR to one of your own.",
+        hint:
+          "If the pool is that user's, run the command as that user. " +
+          'Otherwise remove the directory, or set OSTRAKA_RUN_DIR to one of your own.',
       });
     }
     return new Promise((resolve, reject) => {
@@ -134,7 +137,7 @@ export class ControlClient implements Client {
         return;
       }
       this.#waiting.push({ resolve, reject });
-      const [line, ...payload] = splitPayload(message);
+      const { line, payload } = splitPayload(message);
       void this.#messages.writeLine(fieldsOf(line), ...payload);
     });
   }
@@ -158,15 +161,18 @@ export class ControlClient implements Client {
 export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise<ControlClient | undefined> {
   const paths = await daemonPaths(folders, pool);
   const client = await ControlClient.connect(paths.socket);
-  if (client === undefined || (await lives(client))) return client;
+  if (client === undefined || (await isResponsive(client))) return client;
   client.close();
-  const pid = (await readFile(paths.pid, 'utf8').catch(orElse('?'))).trim();
+  const pidFile = await readFile(paths.pid, 'utf8').catch(orElse('?'));
+  const pid = pidFile.trim();
   throw new OperatingError('ETIMEDOUT', `the daemon of pool "${pool.name}", process ${pid}, does not answer`, {
-    hint: `Try again in a moment. If this persists, run "kill -9 ${pid}". A new daemon then takes over, and no committed data is lost.`,
+    hint:
+      `Try again in a moment. If this persists, run "kill -9 ${pid}". ` +
+      'A new daemon then takes over, and no committed data is lost.',
   });
 }
 
-async function lives(client: ControlClient): Promise<boolean> {
+async function isResponsive(client: ControlClient): Promise<boolean> {
   // An error counts as a response. If the daemon has exited, the next request finds that out.
   const answered = client.request({ verb: 'stop-progress' }).then(() => true, orElse(true));
   return (await within(systemClock, SIGN_OF_LIFE_MS, answered, limitWait)) ?? false;

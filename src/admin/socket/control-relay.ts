@@ -22,6 +22,7 @@ export class ControlRelay {
         for (const client of clients.values()) client.close();
       });
     }
+
     const known = clients.get(partition);
     const client = known?.isOpen === true ? known : await this.connect(partition, connection);
     clients.set(partition, client);

@@ -71,13 +71,12 @@ export class ControlServer {
       throw new OperatingError(
         'ENAMETOOLONG',
         `the path of the control socket is longer than ${SOCKET_PATH_BYTES_MAX} bytes`,
-        {
-          path,
-          hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
-        },
+        { path, hint: 'Set OSTRAKA_RUN_DIR to a shorter path.' },
       );
     }
-    const control = new ControlServer(path, (message, origin) => handler({ ...understood(table, message), ...origin }));
+    const control = new ControlServer(path, (message, origin) =>
+      handler({ ...parseRequest(table, message), ...origin }),
+    );
     await control.#listen();
     return control;
   }
@@ -99,8 +98,8 @@ export class ControlServer {
    * @throws OperatingError as `open` does
    */
   async restore(): Promise<boolean> {
-    const there = (await lstat(this.#path).catch(ignoreFailure)) !== undefined;
-    if (there || !this.#listening) return false;
+    const socketFile = await lstat(this.#path).catch(ignoreFailure);
+    if (socketFile !== undefined || !this.#listening) return false;
     await ensureFolder(dirname(this.#path), true);
     // Close the old server first, because closing unlinks the path.
     this.#server.close();
@@ -128,10 +127,12 @@ export class ControlServer {
 
   /** Serves one request at a time; what arrives meanwhile waits in the kernel's buffer. */
   async #answerAll(socket: Socket, peer: Peer): Promise<never> {
-    for (const messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX); ;) {
-      const answered = this.#answer(await messages.readLine(), messages, peer).then((answer) => {
+    const messages = new MessageStream(socket, CONTROL_LINE_BYTES_MAX);
+    for (;;) {
+      const line = await messages.readLine();
+      const answered = this.#answer(line, messages, peer).then((answer) => {
         if ('error' in answer) return messages.writeLine(answer);
-        const [ok, ...payload] = splitPayload(answer.ok);
+        const { line: ok, payload } = splitPayload(answer.ok);
         return messages.writeLine({ ok }, ...payload);
       });
       this.#answering.add(answered);
@@ -147,7 +148,8 @@ export class ControlServer {
         peer.caller = caller.output;
         return { ok: null };
       }
-      return { ok: (await this.#run(message, { connection: peer.closed, caller: peer.caller })) ?? null };
+      const answer = await this.#run(message, { connection: peer.closed, caller: peer.caller });
+      return { ok: answer ?? null };
     } catch (error) {
       return { error: errorMessage(asOperatingError(error)) };
     }
@@ -173,18 +175,7 @@ export class ControlServer {
   async close(): Promise<void> {
     this.stopListening();
     await Promise.race([Promise.all(this.#answering), systemClock.sleep(LAST_ANSWERS_MS)]);
-    await Promise.all(
-      [...this.#connections].map(
-        (socket) =>
-          new Promise<void>((resolve) => {
-            socket.once('close', () => {
-              resolve();
-            });
-            socket.end();
-            socket.resume();
-          }),
-      ),
-    );
+    await Promise.all([...this.#connections].map(endConnection));
   }
 }
 
@@ -199,7 +190,16 @@ function refuseNul(_key: string, value: unknown): unknown {
   return value;
 }
 
-function understood<Op extends Listed>(table: OperationTable<Op>, message: unknown): Asked<Op> {
+/** Resolves when the socket has closed. What the client still sends is discarded. */
+function endConnection(socket: Socket): Promise<void> {
+  return new Promise((resolve) => {
+    socket.once('close', () => resolve());
+    socket.end();
+    socket.resume();
+  });
+}
+
+function parseRequest<Op extends Listed>(table: OperationTable<Op>, message: unknown): Asked<Op> {
   try {
     return table.parse(message);
   } catch (error) {

@@ -10,10 +10,10 @@ import { fieldsOf } from '../monitoring/audit/filter.js';
 import { isPieces } from '../../copies/backup/transfer/byte-pipe.js';
 
 /** Returns the message for the line, and the bytes that follow it. */
-export function splitPayload(message: unknown): [line: unknown, ...payload: Buffer[]] {
+export function splitPayload(message: unknown): { line: unknown; payload: Buffer[] } {
   const { data } = fieldsOf(message);
-  if (!isPieces(data) || data.length === 0) return [message];
-  return [{ ...fieldsOf(message), data: undefined, payload: lengthOf(data) }, ...data];
+  if (!isPieces(data) || data.length === 0) return { line: message, payload: [] };
+  return { line: { ...fieldsOf(message), data: undefined, payload: lengthOf(data) }, payload: data };
 }
 
 /** Reads the bytes that follow a line, and returns the whole message. @throws OperatingError */

@@ -21,19 +21,21 @@ import type { ProviderReport, SettingsChange } from './settings.js';
 
 const TOKEN_SECRET_BYTES = 32;
 const RECORDED = [
-  ...([
-    'name',
-    'clientId',
-    'label',
-    'audiences',
-    'scopes',
-    'nameClaim',
-    'groupsClaim',
-    'policyClaim',
-    'groupMap',
-  ] as const),
-  ...(['allowHttp', 'console', 'clientAuth', 'uid', 'gid'] as const),
-];
+  'name',
+  'clientId',
+  'label',
+  'audiences',
+  'scopes',
+  'nameClaim',
+  'groupsClaim',
+  'policyClaim',
+  'groupMap',
+  'allowHttp',
+  'console',
+  'clientAuth',
+  'uid',
+  'gid',
+] as const;
 
 async function add(
   { pool, store }: Host,
@@ -136,8 +138,10 @@ export const ssoOperations = [
     ...reading,
     request: { name: text, token: v.optional(text) },
     answer: testReportSchema,
-    run: async ({ store: { accounts }, clock }, { name, token }) =>
-      (await import('./provider-test.js')).testProvider(accounts, clock, providerNamed(accounts, name), token),
+    async run({ store: { accounts }, clock }, { name, token }) {
+      const { testProvider } = await import('./provider-test.js');
+      return testProvider(accounts, clock, providerNamed(accounts, name), token);
+    },
   }),
   operation({
     name: 'sso-remove',

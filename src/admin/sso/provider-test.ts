@@ -43,6 +43,7 @@ export async function testProvider(
       warnings.push('the provider may send groups only with the scope "groups", which --scope adds');
     }
   }
+
   const report = { provider: provider.name, issuer, key_count: keys.length, warnings, person: null };
   if (token === undefined) return report;
   const claims = await client
@@ -56,6 +57,7 @@ export async function testProvider(
   if (foreign !== undefined) {
     warnings.push(`the token gets no group and no policy, because --audience does not name its client "${foreign}"`);
   }
+
   const { name: user, groups, policies } = userOf(accounts, provider, claims);
   const { shownName: name } = personOf(provider, claims);
   return {

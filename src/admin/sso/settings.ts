@@ -121,17 +121,21 @@ function parseIssuer(address: string): string {
 }
 
 export function defaultSettings(name: string, issuer: string): Settings {
-  const claims = { nameClaim: 'preferred_username', groupsClaim: 'groups', policyClaim: 'policy' };
-  const lists = { audiences: [], scopes: ['openid', 'profile', 'email'], groupMap: [], adminGroups: [] };
-  const connection = { ca: '', allowHttp: false, clientAuth: 'basic' } as const;
   return {
     issuer: parseIssuer(issuer),
     clientId: '',
     label: name,
     console: true,
-    ...claims,
-    ...lists,
-    ...connection,
+    nameClaim: 'preferred_username',
+    groupsClaim: 'groups',
+    policyClaim: 'policy',
+    audiences: [],
+    scopes: ['openid', 'profile', 'email'],
+    groupMap: [],
+    adminGroups: [],
+    ca: '',
+    allowHttp: false,
+    clientAuth: 'basic',
     ...defaultOwner(),
   };
 }

@@ -85,33 +85,19 @@ const targets = [
     route: { merge: (answers) => mergeTargetReports(answers)[0] ?? refuse('EIO', 'no partition has answered') },
     audit: { fields: ['name', 'kind', 'buckets', 'backlog', 'replace'], answer: ['address'] },
     async run({ targets: service, pool }, request) {
-      const {
-        name,
-        kind,
-        url,
-        token,
-        ca,
-        batch,
-        subject,
-        jetstream,
-        credentials,
-        buckets,
-        backlog = BACKLOG_DEFAULT,
-        replace,
-      } = request;
+      const { name, buckets, backlog = BACKLOG_DEFAULT, replace } = request;
+      const { kind, url, token, ca, batch, subject, jetstream, credentials } = request;
       for (const bucket of buckets) checkBucketName(bucket);
       const disks = kind === 's3' ? pool.diskSet.membership.members.map(({ directory }) => directory) : [];
       // A cluster also has a member in etcd.
       if (disks.some((disk) => disk.startsWith('s3://') && storesOverlap(disk, url))) {
         refuse('EINVAL', 'a disk of the pool lies at this address');
       }
-      await service.add(
-        name,
-        { kind, url, token, ca, batch, subject, jetstream, credentials },
-        { buckets, backlogMax: backlog },
-        replace,
-      );
-      return (await service.reports()).find((each) => each.name === name) ?? noSuchTarget(name);
+
+      const access = { kind, url, token, ca, batch, subject, jetstream, credentials };
+      await service.add(name, access, { buckets, backlogMax: backlog }, replace);
+      const reports = await service.reports();
+      return reports.find((each) => each.name === name) ?? noSuchTarget(name);
     },
   }),
   operation({
@@ -173,7 +159,8 @@ function edited<Rule extends { readonly id: string }>(
 }
 
 async function edit({ store }: Host, name: string, change: (rules: BucketRules) => Partial<BucketRules>) {
-  return { bucket: name, ...(await store.outbox.setRules(bucketNamed(store, name), change)) };
+  const rules = await store.outbox.setRules(bucketNamed(store, name), change);
+  return { bucket: name, ...rules };
 }
 
 const ruleChange = { access: 'console', changes: true, answer: rulesReport, route: ofBucket } as const;
@@ -191,9 +178,8 @@ export const targetOperations = [
       merge: (answers, { bucket }) => {
         const byBucket = new Map(answers.flatMap((each) => each.items).map((item) => [item.bucket, item]));
         const items = [...byBucket.values()].sort((a, b) => (a.bucket < b.bucket ? -1 : 1));
-        return bucket !== undefined && items.length === 0
-          ? refuse('ENOENT', `there is no bucket "${bucket}"`)
-          : { items };
+        if (bucket !== undefined && items.length === 0) refuse('ENOENT', `there is no bucket "${bucket}"`);
+        return { items };
       },
     },
     run({ store, cluster }, { bucket }) {

@@ -38,6 +38,7 @@ export const tokenOperations = [
         });
       }
       checkScope(scope, scopes);
+
       const now = clock.now().seconds;
       if (expires !== null && expires <= now) refuse('EINVAL', 'the token would have expired already');
       // The prefix lets a scanner for leaked secrets recognise the token.
@@ -72,7 +73,8 @@ export const tokenOperations = [
     route: 'accounts',
     audit: { answer: ['name'] },
     async run({ pool }, { name }) {
-      const found = (await readTokens(pool.index)).find((each) => each.name === name);
+      const all = await readTokens(pool.index);
+      const found = all.find((each) => each.name === name);
       // The message does not repeat the name, which may be a token that was pasted by mistake.
       if (found === undefined) {
         throw new OperatingError('ENOENT', 'no token has this name', { hint: '"ostraka token list" shows them.' });

@@ -13,11 +13,12 @@ const matches = (pattern: string, name: string): boolean =>
 
 /** Returns the names that a scope may have, each with whether a pattern can stand for it. */
 export function scopeNames({ all }: OperationTable): ReadonlyMap<string, boolean> {
-  const extra = all.flatMap(({ extraScope }) => (extraScope === undefined ? [] : [[extraScope.name, false] as const]));
-  return new Map([
-    ...all.filter(isOverHttp).map(({ name, access }) => [name, !ACCESS[access].named] as const),
-    ...extra,
-  ]);
+  const names = new Map<string, boolean>();
+  for (const { name, access } of all.filter(isOverHttp)) names.set(name, !ACCESS[access].named);
+  for (const { extraScope } of all) {
+    if (extraScope !== undefined) names.set(extraScope.name, false);
+  }
+  return names;
 }
 
 /** A typing error would otherwise show only when the token is refused. @throws OperatingError EINVAL */
@@ -44,6 +45,7 @@ export function scopeRefusal(
   if (ACCESS[access].named) {
     return scope.includes(name) ? undefined : `the operation "${name}" needs a token whose scope names it`;
   }
+
   // A token that may begin long work may take its later steps.
   const names = [name, ...all.filter(({ steps }) => steps?.verb === name).map(nameOf)];
   return scope.some((pattern) => names.some((each) => matches(pattern, each)))
@@ -59,16 +61,17 @@ export function requestRefusal(token: Token, call: Asked, table: OperationTable)
   }
   if (!isChange(call)) return undefined;
   if (token.read_only) return READ_ONLY;
+
   const names = scopeNames(table);
   const covers = (name: string): boolean =>
     token.scope.some((pattern) => (names.get(name) === false ? pattern === name : matches(pattern, name)));
-  const made =
+  const newToken =
     call.operation.name === 'token-create'
       ? (call.request as { verb: string; scope?: string[]; expires?: number })
       : undefined;
-  const lacking = (made?.scope ?? impliedBy(call, covers)).find((name) => !covers(name));
+  const lacking = (newToken?.scope ?? impliedBy(call, covers)).find((name) => !covers(name));
   if (lacking !== undefined) return `this request also needs "${lacking}" in the token's scope`;
-  return made && (made.expires ?? Infinity) > (token.expires_at ?? Infinity)
-    ? 'the new token would outlast this one'
-    : undefined;
+  if (newToken === undefined) return undefined;
+  const outlasts = (newToken.expires ?? Infinity) > (token.expires_at ?? Infinity);
+  return outlasts ? 'the new token would outlast this one' : undefined;
 }

@@ -40,7 +40,8 @@ export async function changeTokens(
   change: (tokens: readonly Token[]) => readonly Token[],
 ): Promise<void> {
   await index.transact(async (tx) => {
-    const value = encodeSetting(JSON.stringify(change(await readTokens(tx))));
+    const tokens = await readTokens(tx);
+    const value = encodeSetting(JSON.stringify(change(tokens)));
     if (value.length > TOKENS_BYTES_MAX) {
       throw new OperatingError('E2BIG', 'the pool has too many tokens', {
         hint: 'Delete those that have expired or are not in use.',

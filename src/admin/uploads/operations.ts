@@ -29,11 +29,16 @@ const cursor = v.strictObject({ key: text, id: v.optional(integer(0)) });
 async function reportOf({ store, clock }: Host, bucket: Bucket, upload: Upload): Promise<UploadReport> {
   const { key, id, initiator, created } = upload;
   const { parts, bytes, activeMs } = await store.uploads.usage(upload);
-  const times = {
+  return {
+    bucket: bucket.name,
+    key,
+    id: uploadIdText(id),
+    initiator: initiator || null,
     started_at: created.seconds,
     active_at: activeMs === Infinity ? clock.now().seconds : Math.floor(activeMs / 1000),
+    parts,
+    bytes,
   };
-  return { bucket: bucket.name, key, id: uploadIdText(id), initiator: initiator || null, ...times, parts, bytes };
 }
 
 export const uploadOperations = [

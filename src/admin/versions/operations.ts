@@ -68,6 +68,7 @@ async function locate(pool: Pool, ino: number, rest: string): Promise<ObjectPlac
       hint: `"ostraka bucket create POOL BUCKET --path DIR --versioning" makes a directory keep versions.`,
     });
   }
+
   const { name, versioning } = place.bucket;
   if (versioning === undefined) {
     throw new OperatingError('EINVAL', `the bucket "${name}" keeps no versions`, {
@@ -118,14 +119,11 @@ async function existingVersion(
   { key, id }: { key: string; id: string },
 ): Promise<VersionId> {
   // People leave out the leading zeros.
-  const version =
-    parseVersionId(id === 'null' ? id : id.toLowerCase().padStart(16, '0')) ??
-    (await store.versions.bySourceId(bucket, key, id));
-  if (
-    version !== undefined &&
-    ((await store.head(bucket, key, version)) ?? (await store.versions.marker(bucket, key, version)))
-  ) {
-    return version;
+  const fullId = id === 'null' ? id : id.toLowerCase().padStart(16, '0');
+  const version = parseVersionId(fullId) ?? (await store.versions.bySourceId(bucket, key, id));
+  if (version !== undefined) {
+    const found = (await store.head(bucket, key, version)) ?? (await store.versions.marker(bucket, key, version));
+    if (found) return version;
   }
   throw new OperatingError('ENOENT', `"${key}" has no version "${id}"`, {
     hint: '"ostraka versions FILE" lists the versions.',
@@ -143,7 +141,8 @@ async function read(
   bucket: Bucket,
   request: Parsed<typeof versionFields> & { readonly from: number },
 ): Promise<VersionPiece> {
-  const reader = await store.open(bucket, request.key, await existingVersion(store, bucket, request));
+  const version = await existingVersion(store, bucket, request);
+  const reader = await store.open(bucket, request.key, version);
   if (reader === undefined) throw noContent(request.id);
   try {
     const { size, etag, modified, customerKey } = reader.info;
@@ -201,7 +200,8 @@ export const versionOperations = [
     audit: { fields: ['bucket', 'key', 'id'] },
     async run({ store }, request) {
       const bucket = bucketNamed(store, request.bucket);
-      const restored = await store.versions.restore(bucket, request.key, await existingVersion(store, bucket, request));
+      const version = await existingVersion(store, bucket, request);
+      const restored = await store.versions.restore(bucket, request.key, version);
       if (restored === undefined) throw noContent(request.id);
       return reportOf(store, bucket, { ...restored, isMarker: false, isLatest: true });
     },

@@ -35,7 +35,9 @@ async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<I
     keys: [] as string[],
     complete: true,
   };
-  for (let after: string | undefined = '', examined = 0; after !== undefined; await clock.yield()) {
+  let after: string | undefined = '';
+  let examined = 0;
+  while (after !== undefined) {
     const page = await store.list(bucket, { prefix: '', delimiter: '', after, limit: 100 });
     for (const { key } of page.objects) {
       examined++;
@@ -45,6 +47,7 @@ async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<I
       found.complete &&= info !== undefined;
     }
     after = page.next;
+    await clock.yield();
   }
   return found;
 }
@@ -52,8 +55,9 @@ async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<I
 async function reportOf(host: Host, bucket: Bucket): Promise<WebsiteReport> {
   const { exposures } = await import('../buckets/bucket-access.js');
   const website = websiteOf(bucket) ?? null;
-  const files = website && { private_files: await privateFilesOf(host, bucket) };
-  return { bucket: bucket.name, website, ...files, private: (await exposures(host, [bucket])).get(bucket) === 'no' };
+  const files = website === null ? {} : { private_files: await privateFilesOf(host, bucket) };
+  const exposure = await exposures(host, [bucket]);
+  return { bucket: bucket.name, website, ...files, private: exposure.get(bucket) === 'no' };
 }
 
 function parseJson(document: string): unknown {
@@ -95,7 +99,8 @@ export const websiteOperations = [
       bucket: text,
       document: about('The configuration, as the JSON text that the AWS CLI takes.', v.optional(text)),
       servePrivateFiles: about(
-        'Whether visitors get the files that other users may not read in the mount. Without `document`, only this changes.',
+        'Whether visitors get the files that other users may not read in the mount. ' +
+          'Without `document`, only this changes.',
         v.optional(flag),
       ),
     },
