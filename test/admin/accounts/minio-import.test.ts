@@ -109,10 +109,10 @@ t.test('an archive that lies about its files, or has too much in them, is refuse
     t.rejects(askHost(host, { verb: 'user-import', archive: zip.toString('base64') }), { message });
   const zipOf = (text: string, level: 0 | 1 = 1): Buffer =>
     Buffer.from(zipSync({ 'iam-assets/policies.json': Buffer.from(text) }, { level }));
-  const withSize = (zip: Buffer, bytes: number): Buffer => (
-    zip.writeUInt32LE(bytes, zip.lastIndexOf('PK\x01\x02') + 24),
-    zip
-  );
+  const withSize = (zip: Buffer, bytes: number): Buffer => {
+    zip.writeUInt32LE(bytes, zip.lastIndexOf('PK\x01\x02') + 24);
+    return zip;
+  };
   await refuses(withSize(zipOf(`{}${' '.repeat(100_000)}`), 2), /damaged/);
   await refuses(withSize(zipOf('{}'), 2 ** 31), /more than \d+ bytes/);
   const flipped = zipOf('{"keep":"Deny"}', 0);

@@ -11,7 +11,8 @@ const itemOf = (number: number): string => `${number}${'漢'.repeat(200)}`;
 function counting(failure?: OperatingError): PagedTask<string, number> {
   return new PagedTask<string, number>(systemClock, 0, async (task) => {
     while (task.state < ITEMS) {
-      task.add(itemOf(task.state++));
+      task.add(itemOf(task.state));
+      task.state++;
       await task.pace();
     }
     if (failure !== undefined) throw failure;

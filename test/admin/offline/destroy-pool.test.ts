@@ -136,13 +136,16 @@ t.test('an interrupted run never leaves a pool that opens, and the next one cont
     (await filesBelow(rig.root)).filter((path) => path.endsWith('.seg')).length;
   const all = await segments();
   let runs = 0;
-  for (; runs < 200 && (await destroyPool(options(rig)).catch(() => undefined)) === undefined; runs++, allowed = 1) {
+  for (; runs < 200; runs++) {
+    const result = await destroyPool(options(rig)).catch(() => undefined);
+    if (result !== undefined) break;
     await t.rejects(rig.open(), { message: /partly destroyed/ });
     const superblocks = (await filesBelow(rig.root)).some((path) => path.endsWith('/ostraka.superblock'));
     t.ok(!superblocks || (await segments()) === all, 'no data goes while an older release could open a disk');
     if (runs === 0) {
       t.match(await reportClosedPool(rig.folders, definition, undefined), { problems: [{ code: 'destroyed' }] });
     }
+    allowed = 1;
   }
   t.ok(runs > 20, `${runs} runs were interrupted`);
   t.same(await filesBelow(rig.root), []);

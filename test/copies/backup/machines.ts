@@ -61,7 +61,10 @@ export interface Faults {
 
 /** Copies one pipe to another until `breaks` says so for a piece, and then ends both. */
 async function relay(from: BytePipe, to: BytePipe, breaks: (piece: Buffer) => boolean, cut: () => void): Promise<void> {
-  for (let piece; (piece = (await from.next(16_384).catch(ignoreFailure))?.value) !== undefined;) {
+  for (;;) {
+    const next = await from.next(16_384).catch(ignoreFailure);
+    const piece = next?.value;
+    if (piece === undefined) break;
     if (breaks(piece)) return cut();
     await to.write([piece]).catch(ignoreFailure);
   }

@@ -44,11 +44,10 @@ async function change(nas: Machine, model: Model, random: Random, round: number)
   const { namespace } = nas.pool;
   // The first round writes enough rows for several frames of the tree.
   for (let step = 0; step < (round === 0 ? 150 : 8); step++) {
-    const [folder = '', name] = [FOLDERS[random.below(3)], `${round}-${step}-${'n'.repeat(150)}`];
-    const [parent, [old = '', digest = ''] = []] = [
-      await inoAt(namespace, [folder]),
-      [...model][random.below(model.size || 1)],
-    ];
+    const folder = FOLDERS[random.below(3)] ?? '';
+    const name = `${round}-${step}-${'n'.repeat(150)}`;
+    const parent = await inoAt(namespace, [folder]);
+    const [old = '', digest = ''] = [...model][random.below(model.size || 1)] ?? [];
     const [, oldFolder = '', oldName = ''] = old.split('/');
     const kind = old === '' ? 9 : random.below(round === 0 ? 40 : 5);
     if (kind === 0) {
@@ -140,7 +139,9 @@ async function history(test: Test, seed: number): Promise<void> {
     let left = random.below(120);
     let mayBeStale = false;
     bucket.onRequest = async () => {
-      if (left-- !== 0) return;
+      const isDue = left === 0;
+      left--;
+      if (!isDue) return;
       harm(bucket, random, readsBack);
       // No report can cover harm that comes after its evidence.
       mayBeStale = !['connecting', 'sending', 'publishing'].includes((await nas.report()).running?.step ?? '');

@@ -20,10 +20,10 @@ function page(entries: readonly string[], next?: string): string {
 
 /** Returns each key with the ids of its history. The server repeats its last answer. */
 async function listed(t: Test, answers: string[]): Promise<string[]> {
-  const server = createServer((_, response) => response.end(answers.length > 1 ? answers.shift() : answers[0])).listen(
-    0,
-    '127.0.0.1',
-  );
+  const server = createServer((_, response) => {
+    response.end(answers[0]);
+    if (answers.length > 1) answers.shift();
+  }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const abort = new AbortController();
   t.teardown(() => {

@@ -122,13 +122,16 @@ await t.test('the first run copies histories, locks and settings, and lists what
   // A damaged version stops its key, and keeps the lifecycle rules back. A broken connection is continued.
   let cuts = 1;
   let reads = 0;
-  const damage = (body: Buffer): number => body.writeUint8(reads++);
-  proxy.fault = ({ method, url = '' }) =>
-    /\/a\?versionId=0/.test(url)
-      ? damage
-      : method === 'GET' && url.includes('partNumber=1') && cuts-- > 0
-        ? 'cut'
-        : undefined;
+  const damage = (body: Buffer): void => {
+    body.writeUint8(reads);
+    reads++;
+  };
+  proxy.fault = ({ method, url = '' }) => {
+    if (/\/a\?versionId=0/.test(url)) return damage;
+    if (method !== 'GET' || !url.includes('partNumber=1') || cuts === 0) return undefined;
+    cuts--;
+    return 'cut';
+  };
   const damaged = await run();
   t.equal(damaged.code, 1);
   t.match(damaged.problems, [/^mixed\/a: the bytes from the source do not match/, /^mixed\/secret: .*SSE-C/]);

@@ -57,7 +57,8 @@ export class ModelSource {
   put(bucket: string, key: string, body?: string): string {
     const id = isVersioned(bucket) ? randomUUID() : 'null';
     this.remove(bucket, key, id);
-    this.#versions.push({ bucket, key, id, body, at: new Date(this.#seconds++ * 1000) });
+    this.#versions.push({ bucket, key, id, body, at: new Date(this.#seconds * 1000) });
+    this.#seconds++;
     return id;
   }
 

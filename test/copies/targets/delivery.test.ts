@@ -37,7 +37,8 @@ class Receiver {
   get sizes(): Record<string, number[]> {
     const sizes: Record<string, number[]> = {};
     for (const { key, size } of this.events) {
-      if (!(sizes[key] ??= []).includes(size)) sizes[key].push(size);
+      sizes[key] ??= [];
+      if (!sizes[key].includes(size)) sizes[key].push(size);
     }
     return sizes;
   }

@@ -54,8 +54,14 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     const replayed = new Map<string, { etag: string; version: number | undefined }>();
     const copies = new Map<string, string>();
     const destination = {
-      put: async (reader: ObjectReader) => (copies.set(reader.info.key, String(await contentOfReader(reader))), 'id'),
-      markDeleted: async (key: string) => (copies.delete(key), 'id'),
+      put: async (reader: ObjectReader) => {
+        copies.set(reader.info.key, String(await contentOfReader(reader)));
+        return 'id';
+      },
+      markDeleted: async (key: string) => {
+        copies.delete(key);
+        return 'id';
+      },
       update: async () => [],
       isVersioned: async () => true,
       close: () => undefined,

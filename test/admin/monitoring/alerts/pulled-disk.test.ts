@@ -16,7 +16,9 @@ t.test('a pulled disk and its return are each reported once', async (t) => {
   const hook = await startWebhook(t);
   const down = await startWebhook(t, 503);
   const hanging = await startWebhook(t, 'hang');
-  const [got, seen, disk = ''] = [pool.scratch('got'), pool.scratch('seen'), pool.disks[2]];
+  const got = pool.scratch('got');
+  const seen = pool.scratch('seen');
+  const disk = pool.disks[2] ?? '';
   const command = await writeScript(
     pool.scratch('page me'),
     `ls -l /proc/self/fd >${seen}; env >>${seen}; cat /dev/stdin >>${got}`,

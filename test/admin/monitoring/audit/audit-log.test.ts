@@ -261,7 +261,10 @@ t.test('a search follows the log across rotations', async (t) => {
   const rig = await AuditRig.open(t);
   let added = 0;
   const add = async (count: number): Promise<void> => {
-    for (let i = 0; i < count; i++) rig.log.record(ended({ id: String(added++), key: 'k'.repeat(1000), ...DENIED }));
+    for (let i = 0; i < count; i++) {
+      rig.log.record(ended({ id: String(added), key: 'k'.repeat(1000), ...DENIED }));
+      added++;
+    }
     await rig.log.close();
   };
   await add(5);

@@ -110,7 +110,8 @@ t.test('a device that stops answering keeps only its bad readings', async (t) =>
   let known = must(await identify(253, 0), 'it exists');
   const after = async (told: object): Promise<unknown[]> => {
     await writeScript(join(root, 'smartctl'), `echo '${JSON.stringify(told)}'`);
-    const { smart, readings } = (known = await withSmart(known, signal));
+    known = await withSmart(known, signal);
+    const { smart, readings } = known;
     return [
       smartState(known),
       smart,

@@ -44,7 +44,9 @@ function rig(status: () => Promise<StatusReport> = () => Promise.resolve(GOOD)) 
   const advance = (ms: number): void => {
     nowMs += ms;
     for (const timer of [...timers]) {
-      if (timer.dueMs <= nowMs && timers.delete(timer)) timer.action();
+      if (timer.dueMs > nowMs || !timers.has(timer)) continue;
+      timers.delete(timer);
+      timer.action();
     }
   };
   const meters = new S3Meters();
@@ -77,7 +79,10 @@ await t.test(
   'a status that hangs delays a scrape only for a while, is not repeated, and is not reported as good',
   async (t) => {
     let calls = 0;
-    const { scrape, advance } = rig(() => (++calls === 1 ? Promise.resolve(GOOD) : new Promise(() => undefined)));
+    const { scrape, advance } = rig(() => {
+      calls++;
+      return calls === 1 ? Promise.resolve(GOOD) : new Promise(() => undefined);
+    });
     t.has(await scrape(), { 'health{health="good"}': 1, status_age_seconds: 0 });
     for (const round of [1, 2]) {
       const late = scrape();

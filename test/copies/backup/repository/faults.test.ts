@@ -53,7 +53,9 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   'one failure'(backup, request) {
     let count = 0;
     backup.bucket[request % 1 === 0 ? 'onRequest' : 'onAnswer'] = () => {
-      if (count++ === Math.floor(request)) throw new OperatingError('ENOTCONN', 'the connection has broken');
+      const isDue = count === Math.floor(request);
+      count++;
+      if (isDue) throw new OperatingError('ENOTCONN', 'the connection has broken');
     };
     return backup.open();
   },
@@ -78,7 +80,8 @@ for (const isVersioned of byTier([false], [false, true])) {
           await fault(backup, at)
             .then(run)
             .catch((thrown: unknown) => assert.equal(asOperatingError(thrown).code, 'ENOTCONN', what));
-          backup.bucket.onRequest = backup.bucket.onAnswer = () => undefined;
+          backup.bucket.onRequest = () => undefined;
+          backup.bucket.onAnswer = () => undefined;
           assert.ok((await assertRestorable(backup, what)).includes('two'), what);
           await run(await backup.open());
           assert.deepEqual(await assertRestorable(backup, what), ['two', 'three'], what);
@@ -113,7 +116,9 @@ for (const [name, rival] of Object.entries(RIVALS).slice(0, byTier(1, 2))) {
       const what = `request ${at}, ${request}`;
       let count = 0;
       backup.bucket.onRequest = async () => {
-        if (count++ === at) {
+        const isDue = count === at;
+        count++;
+        if (isDue) {
           await rival(await backup.open()).catch((thrown: unknown) =>
             assert.equal(asOperatingError(thrown).code, 'EBUSY'),
           );

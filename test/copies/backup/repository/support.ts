@@ -184,8 +184,12 @@ export async function restored(
       } else if (change.kind === 'node') {
         const { id, place, attributes } = change;
         const at = place.kind === 'name' ? `${paths.get(place.parent) ?? '?'}/${place.name}` : '';
-        if (attributes.mode >> 12 === 4) paths.set(id, at);
-        else files.set(at.slice(1), (content = Buffer.alloc(attributes.size)));
+        if (attributes.mode >> 12 === 4) {
+          paths.set(id, at);
+        } else {
+          content = Buffer.alloc(attributes.size);
+          files.set(at.slice(1), content);
+        }
       }
     }
   }

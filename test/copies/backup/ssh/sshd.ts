@@ -117,15 +117,9 @@ export class TestSshd {
       `SetEnv ${[...variables, `HOME=${folder}`, `PATH=${at('server')}:/usr/bin:/bin:/usr/sbin:/sbin`].map((each) => `"${each}"`).join(' ')}`,
     );
     await sshd.authorise();
-    const [program = '', ...words] = [
-      ...prefix,
-      ...(await withSshdUser(folder)),
-      sshdProgram ?? 'sshd',
-      '-D',
-      '-e',
-      '-f',
-      at('sshd_config'),
-    ];
+    const wrapper = await withSshdUser(folder);
+    const command = [...prefix, ...wrapper, sshdProgram ?? 'sshd', '-D', '-e', '-f', at('sshd_config')];
+    const [program = '', ...words] = command;
     const child = spawn(program, words, {
       env: { PATH: process.env.PATH, OSTRAKA_SSHD: folder },
       stdio: ['ignore', 'ignore', 'pipe'],
