@@ -37,8 +37,8 @@ class Copy {
   async read(offset: number, bytes: number): Promise<Buffer> {
     const data = Buffer.allocUnsafeSlow(bytes);
     const { bytesRead } = await this.handle.read(data, 0, bytes, offset);
-    const stats = bytesRead === bytes ? await this.handle.stat({ bigint: true }) : undefined; if (stats?.ctimeNs !== this.changedNs) bigint: true })).ctimeNs !== this.changedNs) {
-      refuse('EBUSY', 'the copy has changed while it was being read');
+    const stats = bytesRead === bytes ? await this.handle.stat({ bigint: true }) : undefined;
+    if (stats?.ctimeNs !== this.changedNs) refuse('EBUSY', 'the copy has changed while it was being read');
     return data;
   }
 
