@@ -9,7 +9,10 @@ import type { Context } from './shared/context.js';
 import { exitCodeHelp } from './shared/exit-codes.js';
 import { columnsOf } from './shared/terminal.js';
 
-type Verb = readonly [summary: string, load: (context: Context) => Promise<Declared>];
+interface Verb {
+  readonly summary: string;
+  readonly load: (context: Context) => Promise<Declared>;
+}
 
 /**
  * The verbs under the headings of the help. They load on demand, because loading all takes longer than most of them
@@ -17,171 +20,294 @@ type Verb = readonly [summary: string, load: (context: Context) => Promise<Decla
  */
 const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
   'Common commands:': {
-    setup: [
-      'set up a protected file server, step by step',
-      async () => (await import('./commands/starting/setup.js')).setup,
-    ],
-    server: [
-      'run an S3 server on some directories',
-      async () => (await import('./commands/starting/server.js')).server,
-    ],
-    doctor: [
-      'show what could still lose your files',
-      async () => (await import('./commands/monitoring/doctor.js')).doctor,
-    ],
-    init: ['create a pool from empty directories', async () => (await import('./commands/pools/init.js')).init],
-    mount: ['mount a pool', async () => (await import('./commands/mounting/mount.js')).mount],
-    serve: ['run a pool without a mount, for S3', async () => (await import('./commands/mounting/mount.js')).serve],
-    unmount: [
-      'unmount or stop a pool (also: umount, stop)',
-      async () => (await import('./commands/mounting/unmount.js')).unmount,
-    ],
-    status: ['show disks, health and space', async () => (await import('./commands/monitoring/status.js')).status],
-    list: ['show the known pools', async () => (await import('./commands/monitoring/status.js')).list],
-    settings: ["show or change a pool's settings", async () => (await import('./commands/pools/settings.js')).settings],
+    setup: {
+      summary: 'set up a protected file server, step by step',
+      load: () => import('./commands/starting/setup.js').then(({ setup }) => setup),
+    },
+    server: {
+      summary: 'run an S3 server on some directories',
+      load: () => import('./commands/starting/server.js').then(({ server }) => server),
+    },
+    doctor: {
+      summary: 'show what could still lose your files',
+      load: () => import('./commands/monitoring/doctor.js').then(({ doctor }) => doctor),
+    },
+    init: {
+      summary: 'create a pool from empty directories',
+      load: () => import('./commands/pools/init.js').then(({ init }) => init),
+    },
+    mount: {
+      summary: 'mount a pool',
+      load: () => import('./commands/mounting/mount.js').then(({ mount }) => mount),
+    },
+    serve: {
+      summary: 'run a pool without a mount, for S3',
+      load: () => import('./commands/mounting/mount.js').then(({ serve }) => serve),
+    },
+    unmount: {
+      summary: 'unmount or stop a pool (also: umount, stop)',
+      load: () => import('./commands/mounting/unmount.js').then(({ unmount }) => unmount),
+    },
+    status: {
+      summary: 'show disks, health and space',
+      load: () => import('./commands/monitoring/status.js').then(({ status }) => status),
+    },
+    list: {
+      summary: 'show the known pools',
+      load: () => import('./commands/monitoring/status.js').then(({ list }) => list),
+    },
+    settings: {
+      summary: "show or change a pool's settings",
+      load: () => import('./commands/pools/settings.js').then(({ settings }) => settings),
+    },
   },
   'Files:': {
-    snapshot: [
-      'keep, compare and restore earlier states',
-      async () => (await import('./commands/pools/snapshot.js')).snapshot,
-    ],
-    quota: ['limit a tree, a bucket or a user', async () => (await import('./commands/pools/quota.js')).quota],
-    lock: ['protect files from any change until a time', async () => (await import('./commands/pools/lock.js')).lock],
-    class: [
-      'give files their own code and disks',
-      async () => (await import('./commands/maintenance/class.js')).storageClass,
-    ],
-    dedup: ['store equal data once', async () => (await import('./commands/maintenance/dedup.js')).dedup],
-    compact: [
-      'free the space of overwritten data now',
-      async () => (await import('./commands/maintenance/compact.js')).compact,
-    ],
-    where: ['show which disks a file is on', async () => (await import('./commands/pools/where.js')).where],
-    sync: ['wait until everything written is durable', async () => (await import('./commands/pools/sync.js')).sync],
+    snapshot: {
+      summary: 'keep, compare and restore earlier states',
+      load: () => import('./commands/pools/snapshot.js').then(({ snapshot }) => snapshot),
+    },
+    quota: {
+      summary: 'limit a tree, a bucket or a user',
+      load: () => import('./commands/pools/quota.js').then(({ quota }) => quota),
+    },
+    lock: {
+      summary: 'protect files from any change until a time',
+      load: () => import('./commands/pools/lock.js').then(({ lock }) => lock),
+    },
+    class: {
+      summary: 'give files their own code and disks',
+      load: () => import('./commands/maintenance/class.js').then(({ storageClass }) => storageClass),
+    },
+    dedup: {
+      summary: 'store equal data once',
+      load: () => import('./commands/maintenance/dedup.js').then(({ dedup }) => dedup),
+    },
+    compact: {
+      summary: 'free the space of overwritten data now',
+      load: () => import('./commands/maintenance/compact.js').then(({ compact }) => compact),
+    },
+    where: {
+      summary: 'show which disks a file is on',
+      load: () => import('./commands/pools/where.js').then(({ where }) => where),
+    },
+    sync: {
+      summary: 'wait until everything written is durable',
+      load: () => import('./commands/pools/sync.js').then(({ sync }) => sync),
+    },
   },
   'Copies:': {
-    backup: [
-      'keep a copy on another machine or in S3',
-      async () => (await import('./commands/backups/backup.js')).backup,
-    ],
-    send: ['write a snapshot as a stream', async () => (await import('./commands/backups/streams.js')).send],
-    receive: [
-      'apply a stream to a read-only copy',
-      async () => (await import('./commands/backups/streams.js')).receive,
-    ],
+    backup: {
+      summary: 'keep a copy on another machine or in S3',
+      load: () => import('./commands/backups/backup.js').then(({ backup }) => backup),
+    },
+    send: {
+      summary: 'write a snapshot as a stream',
+      load: () => import('./commands/backups/streams.js').then(({ send }) => send),
+    },
+    receive: {
+      summary: 'apply a stream to a read-only copy',
+      load: () => import('./commands/backups/streams.js').then(({ receive }) => receive),
+    },
   },
   'Disks:': {
-    disk: ['list, add, replace and remove disks', async () => (await import('./commands/maintenance/disk.js')).disk],
-    scrub: [
-      'verify everything, and repair any damage',
-      async () => (await import('./commands/maintenance/jobs.js')).scrub,
-    ],
-    heal: ['rebuild missing or damaged shards', async () => (await import('./commands/maintenance/jobs.js')).heal],
-    rebalance: [
-      'make the disks about equally full',
-      async () => (await import('./commands/maintenance/jobs.js')).rebalance,
-    ],
+    disk: {
+      summary: 'list, add, replace and remove disks',
+      load: () => import('./commands/maintenance/disk.js').then(({ disk }) => disk),
+    },
+    scrub: {
+      summary: 'verify everything, and repair any damage',
+      load: () => import('./commands/maintenance/jobs.js').then(({ scrub }) => scrub),
+    },
+    heal: {
+      summary: 'rebuild missing or damaged shards',
+      load: () => import('./commands/maintenance/jobs.js').then(({ heal }) => heal),
+    },
+    rebalance: {
+      summary: 'make the disks about equally full',
+      load: () => import('./commands/maintenance/jobs.js').then(({ rebalance }) => rebalance),
+    },
   },
   'S3:': {
-    s3: ['turn the S3 API on or off', async () => (await import('./commands/s3/servers.js')).s3],
-    bucket: ['manage buckets', async () => (await import('./commands/s3/bucket.js')).bucket],
-    versions: [
-      'list or restore the versions of a file',
-      async () => (await import('./commands/s3/versions.js')).versions,
-    ],
-    lifecycle: ['expire or move objects by rules', async () => (await import('./commands/s3/lifecycle.js')).lifecycle],
-    website: ['serve buckets as static websites', async () => (await import('./commands/s3/website.js')).website],
-    notification: [
-      'report the changes of a bucket',
-      async () => (await import('./commands/targets/rules.js')).notification,
-    ],
-    replication: [
-      'copy a bucket to another S3 server',
-      async () => (await import('./commands/targets/rules.js')).replication,
-    ],
-    target: ['define where those two send to', async () => (await import('./commands/targets/target.js')).target],
-    upload: [
-      'list and abort unfinished multipart uploads',
-      async () => (await import('./commands/s3/upload.js')).upload,
-    ],
-    migrate: [
-      'copy buckets from MinIO or another S3 server',
-      async () => (await import('./commands/s3/migrate.js')).migrate,
-    ],
-    share: ['print a temporary URL for a file', async () => (await import('./commands/s3/share.js')).share],
+    s3: {
+      summary: 'turn the S3 API on or off',
+      load: () => import('./commands/s3/servers.js').then(({ s3 }) => s3),
+    },
+    bucket: {
+      summary: 'manage buckets',
+      load: () => import('./commands/s3/bucket.js').then(({ bucket }) => bucket),
+    },
+    versions: {
+      summary: 'list or restore the versions of a file',
+      load: () => import('./commands/s3/versions.js').then(({ versions }) => versions),
+    },
+    lifecycle: {
+      summary: 'expire or move objects by rules',
+      load: () => import('./commands/s3/lifecycle.js').then(({ lifecycle }) => lifecycle),
+    },
+    website: {
+      summary: 'serve buckets as static websites',
+      load: () => import('./commands/s3/website.js').then(({ website }) => website),
+    },
+    notification: {
+      summary: 'report the changes of a bucket',
+      load: () => import('./commands/targets/rules.js').then(({ notification }) => notification),
+    },
+    replication: {
+      summary: 'copy a bucket to another S3 server',
+      load: () => import('./commands/targets/rules.js').then(({ replication }) => replication),
+    },
+    target: {
+      summary: 'define where those two send to',
+      load: () => import('./commands/targets/target.js').then(({ target }) => target),
+    },
+    upload: {
+      summary: 'list and abort unfinished multipart uploads',
+      load: () => import('./commands/s3/upload.js').then(({ upload }) => upload),
+    },
+    migrate: {
+      summary: 'copy buckets from MinIO or another S3 server',
+      load: () => import('./commands/s3/migrate.js').then(({ migrate }) => migrate),
+    },
+    share: {
+      summary: 'print a temporary URL for a file',
+      load: () => import('./commands/s3/share.js').then(({ share }) => share),
+    },
   },
   'Access:': {
-    user: ['manage S3 users', async () => (await import('./commands/s3/accounts.js')).user],
-    key: ['manage access keys', async () => (await import('./commands/s3/accounts.js')).key],
-    group: ['manage groups of users', async () => (await import('./commands/s3/accounts.js')).group],
-    role: ['manage the roles that users can assume', async () => (await import('./commands/s3/accounts.js')).role],
-    policy: ['store, attach and test policies', async () => (await import('./commands/s3/policy.js')).policy],
-    sso: ['manage single sign-on with OpenID Connect', async () => (await import('./commands/s3/sso.js')).sso],
-    token: ['manage the tokens of the admin API', async () => (await import('./commands/s3/token.js')).token],
-    encryption: [
-      'manage the keys of an encrypted pool',
-      async () => (await import('./commands/pools/encryption.js')).encryption,
-    ],
+    user: {
+      summary: 'manage S3 users',
+      load: () => import('./commands/s3/accounts.js').then(({ user }) => user),
+    },
+    key: {
+      summary: 'manage access keys',
+      load: () => import('./commands/s3/accounts.js').then(({ key }) => key),
+    },
+    group: {
+      summary: 'manage groups of users',
+      load: () => import('./commands/s3/accounts.js').then(({ group }) => group),
+    },
+    role: {
+      summary: 'manage the roles that users can assume',
+      load: () => import('./commands/s3/accounts.js').then(({ role }) => role),
+    },
+    policy: {
+      summary: 'store, attach and test policies',
+      load: () => import('./commands/s3/policy.js').then(({ policy }) => policy),
+    },
+    sso: {
+      summary: 'manage single sign-on with OpenID Connect',
+      load: () => import('./commands/s3/sso.js').then(({ sso }) => sso),
+    },
+    token: {
+      summary: 'manage the tokens of the admin API',
+      load: () => import('./commands/s3/token.js').then(({ token }) => token),
+    },
+    encryption: {
+      summary: 'manage the keys of an encrypted pool',
+      load: () => import('./commands/pools/encryption.js').then(({ encryption }) => encryption),
+    },
   },
   'Monitoring:': {
-    console: [
-      'serve the web console, metrics and admin API',
-      async () => (await import('./commands/s3/servers.js')).webConsole,
-    ],
-    iostat: [
-      'show the reads and writes of pools and disks',
-      async () => (await import('./commands/monitoring/iostat.js')).iostat,
-    ],
-    tasks: ['list the background tasks of a pool', async () => (await import('./commands/monitoring/tasks.js')).tasks],
-    events: ['show what has happened to a pool', async () => (await import('./commands/monitoring/events.js')).events],
-    alert: [
-      'report trouble by mail, webhook or command',
-      async () => (await import('./commands/monitoring/alert.js')).alert,
-    ],
-    audit: ['search the audit log', async () => (await import('./commands/monitoring/audit.js')).audit],
+    console: {
+      summary: 'serve the web console, metrics and admin API',
+      load: () => import('./commands/s3/servers.js').then(({ webConsole }) => webConsole),
+    },
+    iostat: {
+      summary: 'show the reads and writes of pools and disks',
+      load: () => import('./commands/monitoring/iostat.js').then(({ iostat }) => iostat),
+    },
+    tasks: {
+      summary: 'list the background tasks of a pool',
+      load: () => import('./commands/monitoring/tasks.js').then(({ tasks }) => tasks),
+    },
+    events: {
+      summary: 'show what has happened to a pool',
+      load: () => import('./commands/monitoring/events.js').then(({ events }) => events),
+    },
+    alert: {
+      summary: 'report trouble by mail, webhook or command',
+      load: () => import('./commands/monitoring/alert.js').then(({ alert }) => alert),
+    },
+    audit: {
+      summary: 'search the audit log',
+      load: () => import('./commands/monitoring/audit.js').then(({ audit }) => audit),
+    },
   },
   'Repair:': {
-    check: [
-      'check the consistency of a pool, like fsck',
-      async () => (await import('./commands/maintenance/check.js')).check,
-    ],
-    lost: ['list, put back or give up lost data', async () => (await import('./commands/maintenance/lost.js')).lost],
-    recover: [
-      'recover from the loss of voters or of etcd',
-      async () => (await import('./commands/maintenance/recover.js')).recover,
-    ],
-    index: [
-      'export, import or back up the index',
-      async () => (await import('./commands/maintenance/index-command.js')).index,
-    ],
+    check: {
+      summary: 'check the consistency of a pool, like fsck',
+      load: () => import('./commands/maintenance/check.js').then(({ check }) => check),
+    },
+    lost: {
+      summary: 'list, put back or give up lost data',
+      load: () => import('./commands/maintenance/lost.js').then(({ lost }) => lost),
+    },
+    recover: {
+      summary: 'recover from the loss of voters or of etcd',
+      load: () => import('./commands/maintenance/recover.js').then(({ recover }) => recover),
+    },
+    index: {
+      summary: 'export, import or back up the index',
+      load: () => import('./commands/maintenance/index-command.js').then(({ index }) => index),
+    },
   },
   'Machines:': {
-    import: [
-      'register an existing pool on this machine',
-      async () => (await import('./commands/pools/init.js')).register,
-    ],
-    destroy: ['delete a pool and all files in it', async () => (await import('./commands/pools/destroy.js')).destroy],
-    restart: [
-      'replace the daemon, and keep the mount',
-      async () => (await import('./commands/mounting/unmount.js')).restart,
-    ],
-    cluster: ['run a pool on several machines', async () => (await import('./commands/cluster/cluster.js')).cluster],
-    systemd: ['run a pool as a service', async () => (await import('./commands/mounting/systemd.js')).systemd],
-    'install-helper': [
-      'let mount(8) mount pools',
-      async () => (await import('./commands/mounting/install-helper.js')).installHelper,
-    ],
-    completion: [
-      'print the completion script for a shell',
-      async (context) => (await import('./completion/completion.js')).completion(() => buildProgram(context)),
-    ],
+    import: {
+      summary: 'register an existing pool on this machine',
+      load: () => import('./commands/pools/init.js').then(({ register }) => register),
+    },
+    destroy: {
+      summary: 'delete a pool and all files in it',
+      load: () => import('./commands/pools/destroy.js').then(({ destroy }) => destroy),
+    },
+    restart: {
+      summary: 'replace the daemon, and keep the mount',
+      load: () => import('./commands/mounting/unmount.js').then(({ restart }) => restart),
+    },
+    cluster: {
+      summary: 'run a pool on several machines',
+      load: () => import('./commands/cluster/cluster.js').then(({ cluster }) => cluster),
+    },
+    systemd: {
+      summary: 'run a pool as a service',
+      load: () => import('./commands/mounting/systemd.js').then(({ systemd }) => systemd),
+    },
+    'install-helper': {
+      summary: 'let mount(8) mount pools',
+      load: () => import('./commands/mounting/install-helper.js').then(({ installHelper }) => installHelper),
+    },
+    completion: {
+      summary: 'print the completion script for a shell',
+      load: async (context) => {
+        const { completion } = await import('./completion/completion.js');
+        return completion(() => buildProgram(context));
+      },
+    },
     // The help omits a verb without a summary.
-    'mount-helper': ['', async () => (await import('./commands/mounting/mount-helper.js')).mountHelper],
-    'unmount-helper': ['', async () => (await import('./commands/mounting/mount-helper.js')).unmountHelper],
-    'server-health': ['', async () => (await import('./commands/starting/server.js')).serverHealth],
-    'cluster-host': ['', async () => (await import('./commands/cluster/host-service.js')).clusterHost],
-    demo: ['', async () => (await import('./commands/mounting/demo.js')).demo],
-    'demo-cluster': ['', async () => (await import('./commands/cluster/demo.js')).clusterDemo],
+    'mount-helper': {
+      summary: '',
+      load: () => import('./commands/mounting/mount-helper.js').then(({ mountHelper }) => mountHelper),
+    },
+    'unmount-helper': {
+      summary: '',
+      load: () => import('./commands/mounting/mount-helper.js').then(({ unmountHelper }) => unmountHelper),
+    },
+    'server-health': {
+      summary: '',
+      load: () => import('./commands/starting/server.js').then(({ serverHealth }) => serverHealth),
+    },
+    'cluster-host': {
+      summary: '',
+      load: () => import('./commands/cluster/host-service.js').then(({ clusterHost }) => clusterHost),
+    },
+    demo: {
+      summary: '',
+      load: () => import('./commands/mounting/demo.js').then(({ demo }) => demo),
+    },
+    'demo-cluster': {
+      summary: '',
+      load: () => import('./commands/cluster/demo.js').then(({ clusterDemo }) => clusterDemo),
+    },
   },
 };
 
@@ -221,25 +347,35 @@ export async function buildProgram(context: Context, verb?: string): Promise<Com
     .configureHelp({ minWidthToWrap: DESCRIPTION_COLUMNS_MIN, subcommandTerm })
     .addHelpText('after', () => HELP + exitCodeHelp());
   if (verb === '--version') return command;
+
   const isKnown = Object.values(GROUPS).some((verbs) => Object.hasOwn(verbs, verb ?? ''));
   for (const [heading, verbs] of Object.entries(GROUPS)) {
     command.commandsGroup(heading);
-    for (const [name, [summary, load]] of Object.entries(verbs)) {
-      if (!isKnown || name === verb) (await load(context))(command, context, summary === '').summary(summary);
+    for (const [name, { summary, load }] of Object.entries(verbs)) {
+      if (isKnown && name !== verb) continue;
+      const addVerb = await load(context);
+      const isHidden = summary === '';
+      addVerb(command, context, isHidden).summary(summary);
     }
   }
   return command.helpCommand(true).configureHelp({ ...command.configureHelp(), subcommandTerm: (each) => each.name() });
 }
 
-/**
- * Runs a command line. commander does not get a leading `--endpoint`, because it would then take that of `share` too.
- */
+/** commander does not get a leading `--endpoint`, because it would then take that of `share` too. */
+function splitEndpoint(line: readonly string[]): { endpoint: string | undefined; words: readonly string[] } {
+  const [first = '', second = ''] = line;
+  if (first === '--endpoint') return { endpoint: second, words: line.slice(2) };
+  if (first.startsWith('--endpoint=')) return { endpoint: first.slice('--endpoint='.length), words: line.slice(1) };
+  return { endpoint: undefined, words: line };
+}
+
 export async function runCommand(context: Context, line: readonly string[]): Promise<void> {
-  const [first = '', ...rest] = line;
-  const endpoint = first === '--endpoint' ? (rest.shift() ?? '') : /^--endpoint=(.*)$/s.exec(first)?.[1];
-  const words = endpoint === undefined ? line : rest;
+  const { endpoint, words } = splitEndpoint(line);
   const program = await buildProgram({ ...context, endpoint }, words[0]);
-  const reorder =
-    words[0] === 'encryption' ? (await import('./commands/pools/encryption.js')).withCommandFirst : undefined;
-  await program.parseAsync((await reorder?.(program, context.folders, words)) ?? words, { from: 'user' });
+  let ordered = words;
+  if (words[0] === 'encryption') {
+    const { withCommandFirst } = await import('./commands/pools/encryption.js');
+    ordered = await withCommandFirst(program, context.folders, words);
+  }
+  await program.parseAsync(ordered, { from: 'user' });
 }

@@ -24,11 +24,13 @@ function survivalText({ survives, survives_now: now }: Survival): string {
 export function classFields({ classes, index, survival, awaiting_conversion: awaiting }: StatusReport): Labelled {
   if (!classes || !index || !awaiting) return {};
   const [only, other] = classes;
-  const data = only === undefined || other !== undefined ? '' : `data: ${survivalText(only)}; `;
+  let data = '';
+  if (survival?.known === false) data = 'data: not known yet; ';
+  else if (only !== undefined && other === undefined) data = `data: ${survivalText(only)}; `;
   const amount = `${formatBytes(awaiting.bytes)} in ${plural(awaiting.files, 'file')}`;
   return {
     survives: present(
-      `${survival?.known === false ? 'data: not known yet; ' : data}index: ${survivalText(index)}`,
+      `${data}index: ${survivalText(index)}`,
       typeof survival?.zones_may_fail === 'number' && `zones: ${survival.zones_may_fail}`,
       survival?.on_one_device === true && 'devices: none',
     ).join('; '),
@@ -63,23 +65,25 @@ export function uploadsText(uploads: UploadsSummary | undefined): string | undef
 
 function backupText({ colours }: Output, backup: BackupReport): string {
   const { name, last_good: good, last_failure: failure, every_seconds: every, running } = backup;
-  const age =
-    good === null ? (!backup.damage ? 'no copy yet' : 'no good copy') : `last good copy ${formatSince(good.at)}`;
+  const noCopy = backup.damage ? 'no good copy' : 'no copy yet';
+  const age = good === null ? noCopy : `last good copy ${formatSince(good.at)}`;
+  const state = backup.overdue ? colours.red(`overdue, ${age}`) : age;
+  const readBack = backup.verified_at ? `all read back ${formatSince(backup.verified_at)}` : 'not all read back yet';
   return present(
-    `${name}: ${backup.overdue ? colours.red(`overdue, ${age}`) : age}`,
+    `${name}: ${state}`,
     every === null ? 'runs on request' : `runs every ${spanText(every)}`,
     running !== null && progressText(running),
     failure !== null && colours.yellow(`failed ${formatSince(failure.at)}: ${failure.message}`),
-    !!backup.damage && colours.red('damaged'),
-    good !== null &&
-      (!backup.verified_at ? 'not all read back yet' : `all read back ${formatSince(backup.verified_at)}`),
+    Boolean(backup.damage) && colours.red('damaged'),
+    good !== null && readBack,
   ).join('; ');
 }
 
 function mirrorText({ colours }: Output, mirror: MirrorReport): string {
   const { path, state_at: at, failure } = mirror;
+  const state = at === null ? 'no complete copy yet' : `a copy that was taken ${formatSince(at)}`;
   return present(
-    `${path}: ${at === null ? 'no complete copy yet' : `a copy that was taken ${formatSince(at)}`}`,
+    `${path}: ${state}`,
     failure === null ? transferText(mirror) : colours.red(`received changes cannot be applied: ${failure}`),
   ).join('; ');
 }

@@ -7,12 +7,13 @@ export const DRY_RUN_HELP = 'show the usable space with each sensible code, and 
 
 export function printSpacePreview(output: Output, pool: string, { codes, warnings }: SpacePreview): void {
   output.result({ pool, dry_run: true, codes, warnings });
-  const rows = codes.map(({ code, group, chosen, usable_bytes_before: before, ...space }) => [
-    code,
-    group ?? 'all',
-    ...[space.usable_bytes, space.free_bytes, space.unusable_bytes].map((bytes) => formatSize(bytes)),
-    before !== null ? `in use, now ${formatSize(before)}` : chosen ? 'chosen' : '',
-  ]);
+  const rows = codes.map(({ code, group, chosen, usable_bytes_before: before, ...space }) => {
+    const sizes = [space.usable_bytes, space.free_bytes, space.unusable_bytes].map(formatSize);
+    let note = '';
+    if (before !== null) note = `in use, now ${formatSize(before)}`;
+    else if (chosen) note = 'chosen';
+    return [code, group ?? 'all', ...sizes, note];
+  });
   output.table(['CODE', 'DISKS', 'USABLE', 'FREE', 'UNUSABLE', 'NOTE'], rows, [2, 3, 4]);
   output.warnings(warnings);
   output.line('This was a dry run. Nothing was changed.');

@@ -42,16 +42,21 @@ export async function withCluster<T>(
   { folders, pool, remote, read }: Session,
   work: (client: Client) => Promise<T>,
 ): Promise<T> {
-  if (remote === undefined) checkName(pool, (await readDefinition(folders, pool)).cluster?.name);
+  if (remote === undefined) {
+    const { cluster } = await readDefinition(folders, pool);
+    checkName(pool, cluster?.name);
+  }
   return read(work);
 }
 
 /** Tells a person that the output covers only a part of a cluster. */
 export async function noteOwnPart({ folders, output, pool, remote, title }: Session): Promise<void> {
-  const cluster = remote || output.wantsJson ? undefined : (await readDefinition(folders, pool)).cluster;
+  if (remote || output.wantsJson) return;
+  const { cluster } = await readDefinition(folders, pool);
   if (cluster !== undefined) {
     output.note(
-      `This is partition ${cluster.partition} on this node. For the whole cluster: ostraka ${title} ${cluster.name} --all`,
+      `This is partition ${cluster.partition} on this node. ` +
+        `For the whole cluster: ostraka ${title} ${cluster.name} --all`,
     );
   }
 }
@@ -78,16 +83,20 @@ export async function inPartitions<T extends object>(
 ): Promise<(T & { pool: string })[]> {
   const { output, title } = session;
   const slots = new Semaphore(PARTITIONS_AT_ONCE);
-  const failed = new Array<{ pool: string; error: string }>();
-  const results = (await partitionPools(session)).map(async (pool) => {
+  const failed: { pool: string; error: string }[] = [];
+  const pools = await partitionPools(session);
+  const runs = pools.map(async (pool) => {
     try {
-      return [{ pool, ...(await slots.run(() => withPool(session, pool, title, work))) }];
+      const result = await slots.run(() => withPool(session, pool, title, work));
+      return [{ pool, ...result }];
     } catch (thrown) {
       failed.push({ pool, error: asOperatingError(thrown).message });
       return [];
     }
   });
-  const partitions = (await Promise.all(results)).flat();
+  const results = await Promise.all(runs);
+  const partitions = results.flat();
+
   output.result({ cluster: session.pool, partitions, failed });
   output.warnings(failed.map(({ pool, error }) => `"${title}" failed for pool "${pool}": ${error}`));
   if (failed.length > 0) process.exitCode = exitCodes.failed.code;

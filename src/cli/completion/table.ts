@@ -50,7 +50,9 @@ function valuesOf(placeholder: string, namesPool: boolean): string[] {
 
 function optionValues({ argChoices, flags, long, variadic }: Option): string[] {
   const choices = argChoices ?? (long === '--binding' ? BINDINGS : undefined);
-  return [...(variadic ? [':several'] : []), ...(choices ?? valuesOf(/[<[](.*)[>\]]/.exec(flags)?.[1] ?? '', false))];
+  const placeholder = /[<[](.*)[>\]]/.exec(flags)?.[1] ?? '';
+  const values = choices ?? valuesOf(placeholder, false);
+  return variadic ? [':several', ...values] : [...values];
 }
 
 function argumentValues(command: Command, argument: Argument): string[] {
@@ -74,6 +76,7 @@ function addCommand(table: Map<string, readonly string[]>, command: Command, pat
   for (const [position, argument] of command.registeredArguments.entries()) {
     table.set(argument.variadic ? `rest ${path}` : `argument ${path} ${position}`, argumentValues(command, argument));
   }
+
   const children = help.visibleCommands(command);
   if (children.length === 0) return;
   const namesOf = (child: Command): string[] => [child.name(), ...child.aliases()];

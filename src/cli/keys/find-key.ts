@@ -34,7 +34,8 @@ export async function findKey(context: KeyContext, definition: PoolDefinition): 
     }
     serviceManagerOf(process.env, process.pid)?.discard(KEY_NAME);
   }
-  return (await unlockSlots(context, definition, lists)).keys;
+  const unlocked = await unlockSlots(context, definition, lists);
+  return unlocked.keys;
 }
 
 /**
@@ -55,6 +56,7 @@ async function fromFile(context: KeyContext, pool: Pool, lists: readonly KeySlot
   }
   const credential = await readCredential(pool.name);
   if (credential !== undefined) return unlock(pool, lists, credential);
+
   const remembered = pool.encryption?.keyFile;
   if (remembered === undefined) return undefined;
   try {
@@ -84,7 +86,9 @@ async function fromTerminal(context: KeyContext, pool: Pool, lists: readonly Key
   const { output } = context;
   if (!output.interactive) {
     throw new OperatingError('EACCES', `pool "${pool.name}" is encrypted, and no key was given`, {
-      hint: `Give --key-file FILE or the systemd credential "${credentialName(pool.name)}", or type the passphrase on a terminal.`,
+      hint:
+        `Give --key-file FILE or the systemd credential "${credentialName(pool.name)}", ` +
+        'or type the passphrase on a terminal.',
     });
   }
   for (let attempt = 1; ; attempt++) {
@@ -94,9 +98,8 @@ async function fromTerminal(context: KeyContext, pool: Pool, lists: readonly Key
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       if (code !== 'EACCES' || attempt === TYPED_ATTEMPTS) throw thrown;
-      output.warning(
-        `${message}.${secret.recoveryKey === 'mistyped' ? ' If this is the recovery key, it has a typing error.' : ''}`,
-      );
+      const advice = secret.recoveryKey === 'mistyped' ? ' If this is the recovery key, it has a typing error.' : '';
+      output.warning(`${message}.${advice}`);
     }
   }
 }

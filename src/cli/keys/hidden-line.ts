@@ -11,7 +11,8 @@ const typedAhead: string[] = [];
 export function readHiddenLine(prompt: () => void): Promise<string | undefined> {
   if (typedAhead.length > 0) {
     prompt();
-    return Promise.resolve(typedAhead.shift());
+    const line = typedAhead.shift();
+    return Promise.resolve(line);
   }
   // Without an output stream, readline edits the line in raw mode and shows nothing.
   const lines = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
@@ -28,7 +29,8 @@ export function readHiddenLine(prompt: () => void): Promise<string | undefined> 
       process.kill(process.pid, 'SIGINT');
     });
     lines.once('close', () => {
-      resolve(typedAhead.shift());
+      const line = typedAhead.shift();
+      resolve(line);
     });
   });
 }

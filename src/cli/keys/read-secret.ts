@@ -21,26 +21,28 @@ const SHORT_PASSPHRASE_BYTES = 12;
 
 /**
  * Returns the content of a key file, which may be empty. It may also be a pipe.
+ * @param what how an error message names the file
  * @throws OperatingError EINVAL if it is too large, or the error of a failed read
  */
-export async function readSecretFile(file: string): Promise<Secret> {
+export async function readSecretFile(file: string, what = 'the key file'): Promise<Secret> {
   nativeIo().forbidCoreDumps();
   const path = file === STANDARD_INPUT ? undefined : resolve(file);
   const pieces: Buffer[] = [];
   let bytes = 0;
   try {
-    for await (const piece of (path === undefined ? process.stdin : createReadStream(path)) as AsyncIterable<Buffer>) {
+    const input: AsyncIterable<Buffer> = path === undefined ? process.stdin : createReadStream(path);
+    for await (const piece of input) {
       pieces.push(piece);
       bytes += piece.length;
       if (bytes > KEY_FILE_BYTES_MAX) break;
     }
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
-    if (code === 'ENOENT') throw new OperatingError(code, 'the key file does not exist', { path });
-    if (code === 'EISDIR') throw new OperatingError('EINVAL', 'the key file is a directory', { path });
-    throw new OperatingError(code, `the key file cannot be read: ${message}`, { path });
+    if (code === 'ENOENT') throw new OperatingError(code, `${what} does not exist`, { path });
+    if (code === 'EISDIR') throw new OperatingError('EINVAL', `${what} is a directory`, { path });
+    throw new OperatingError(code, `${what} cannot be read: ${message}`, { path });
   }
-  if (bytes > KEY_FILE_BYTES_MAX) throw new OperatingError('EINVAL', 'the key file is larger than 1 MiB', { path });
+  if (bytes > KEY_FILE_BYTES_MAX) throw new OperatingError('EINVAL', `${what} is larger than 1 MiB`, { path });
   return new Secret(Buffer.concat(pieces));
 }
 
@@ -89,12 +91,15 @@ export async function checkKeyFilePlace(
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
   if (found?.isFile() !== true) return;
   const path = await realpath(file).catch(orElse(resolve(file)));
-  const isBelow = async (directory: string): Promise<boolean> =>
-    path.startsWith(join(await realpath(directory).catch(orElse(resolve(directory))), sep));
+  const isBelow = async (directory: string): Promise<boolean> => {
+    const realDirectory = await realpath(directory).catch(orElse(resolve(directory)));
+    return path.startsWith(join(realDirectory, sep));
+  };
   const hint = 'Keep the key file on another device.';
   if (typeof mountpoint === 'string' && (await isBelow(mountpoint))) {
     throw new OperatingError('EINVAL', 'the key file is inside the pool that it would unlock', { path, hint });
   }
+
   let sharing: string | undefined;
   for (const directory of directories) {
     if (await isBelow(directory)) {
@@ -103,7 +108,8 @@ export async function checkKeyFilePlace(
         hint,
       });
     }
-    if ((await stat(directory).catch(ignoreFailure))?.dev === found.dev) sharing ??= directory;
+    const disk = await stat(directory).catch(ignoreFailure);
+    if (disk?.dev === found.dev) sharing ??= directory;
   }
   if (sharing !== undefined) {
     output.warning(
@@ -142,7 +148,8 @@ async function askTwice(context: KeyContext, option: string): Promise<Secret> {
     });
   }
   const secret = await askPassphrase(context, 'New passphrase: ');
-  if (secret.reveal().equals((await askPassphrase(context, 'Repeat the new passphrase: ')).reveal())) return secret;
+  const repeated = await askPassphrase(context, 'Repeat the new passphrase: ');
+  if (secret.reveal().equals(repeated.reveal())) return secret;
   return refuse('EINVAL', 'the two passphrases differ', 'Nothing was changed. Run the command again.');
 }
 
@@ -157,10 +164,7 @@ export async function readPassword(
   asks: 'once' | 'twice',
 ): Promise<string> {
   if (!isTyped(context, file)) {
-    const secret = await readSecretFile(file).catch((thrown: unknown) => {
-      const { code, message, path } = asOperatingError(thrown);
-      throw new OperatingError(code, message.replace('the key file', `the file of ${option}`), { path });
-    });
+    const secret = await readSecretFile(file, `the file of ${option}`);
     return secret.reveal().toString().trim();
   }
   const { output } = context;
@@ -177,19 +181,19 @@ export async function readPassword(
 export const REMEMBER_HELP =
   "store the key file's path in the pool's definition, so that later commands need no --key-file";
 
+/** These paths name something else in each process. */
+const PER_PROCESS_PATH = /^\/(dev\/(fd\/|stdin$)|proc\/)/;
+
 /**
  * Returns the absolute path of a key file that a definition is to name.
  * @throws OperatingError EINVAL unless later commands can read it too
  */
 export async function pathToRemember(file: string | undefined): Promise<string> {
   const path = file === undefined || file === STANDARD_INPUT ? undefined : resolve(file);
-  // Reading a missing file reports it.
-  if (
-    path !== undefined &&
-    !/^\/(dev\/(fd\/|stdin$)|proc\/)/.test(path) &&
-    (await stat(path).catch(ignoreFailure))?.isFile() !== false
-  ) {
-    return path;
+  if (path !== undefined && !PER_PROCESS_PATH.test(path)) {
+    // A missing file is reported when it is read.
+    const found = await stat(path).catch(ignoreFailure);
+    if (found === undefined || found.isFile()) return path;
   }
   return refuse('EINVAL', 'only the path of a regular key file can be remembered', 'Give --key-file FILE.');
 }

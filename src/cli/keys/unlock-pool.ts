@@ -23,7 +23,8 @@ export async function unlockPool(context: KeyContext, definition: PoolDefinition
     return undefined;
   }
   // Loaded on demand, because most commands do not need it.
-  return (await import('./find-key.js')).findKey(context, definition);
+  const { findKey } = await import('./find-key.js');
+  return findKey(context, definition);
 }
 
 /**
@@ -33,10 +34,9 @@ export async function unlockToOpen(context: KeyContext, definition: PoolDefiniti
   const { cluster } = definition;
   if (cluster === undefined) return unlockPool(context, definition);
   const { partitionKeys } = await import('../../cluster/node/partition/partition-keys.js');
-  return partitionKeys(
-    await unlockPool(context, await readDefinition(context.folders, cluster.name)),
-    cluster.partition,
-  );
+  const clusterDefinition = await readDefinition(context.folders, cluster.name);
+  const clusterKeys = await unlockPool(context, clusterDefinition);
+  return partitionKeys(clusterKeys, cluster.partition);
 }
 
 /**

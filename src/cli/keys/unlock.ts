@@ -43,11 +43,13 @@ export async function readEncryptedDisks(folders: Folders, definition: PoolDefin
 
 async function readSuperblocks(folders: Folders, definition: PoolDefinition): Promise<readonly Superblock[]> {
   if (definition.cluster !== undefined) {
-    return [await (await import('./cluster-superblock.js')).readClusterSuperblock(definition.cluster)];
+    const { readClusterSuperblock } = await import('./cluster-superblock.js');
+    return [await readClusterSuperblock(definition.cluster)];
   }
   await refuseDestroyed(folders, definition);
   const outages = await PlannedOutages.load(folders, definition);
-  return (await findOwnPool(outages.guard(placeOpener()), definition)).superblocks;
+  const { superblocks } = await findOwnPool(outages.guard(placeOpener()), definition);
+  return superblocks;
 }
 
 export function slotListsOf(superblocks: readonly Superblock[]): KeySlotList[] {
@@ -65,21 +67,24 @@ export async function unlock(
   secret: Secret,
 ): Promise<Unlocked> {
   const all = lists.toSorted((a, b) => compareSlotLists(b, a)).flatMap(({ slots }) => slots);
-  const distinct = [...new Map(all.map((slot) => [slotText(slot), slot])).values()].slice(0, ATTEMPTS_MAX);
+  const byText = new Map(all.map((slot) => [slotText(slot), slot]));
+  const distinct = [...byText.values()].slice(0, ATTEMPTS_MAX);
   let refusal = lists.length === 0 ? damaged(name) : wrongKey(name, secret.plain());
   // Slots without Argon2id cost nothing to try.
-  distinct.sort((a, b) => Number(a.argon2id !== undefined) - Number(b.argon2id !== undefined));
-  for await (const { slot, keys } of openSlots(distinct, poolId, secret)) {
+  const cheap = distinct.filter((slot) => slot.argon2id === undefined);
+  const costly = distinct.filter((slot) => slot.argon2id !== undefined);
+  for await (const { slot, keys } of openSlots([...cheap, ...costly], poolId, secret)) {
     const inForce = newestAuthentic(keys, poolId, lists);
     if (inForce?.slots.some((each) => slotText(each) === slotText(slot)) === true) return { keys, slot };
-    refusal =
-      inForce === undefined
-        ? damaged(name)
-        : new OperatingError('EACCES', `this key was removed from pool "${name}"`, {
-            hint: 'Give one of its current keys.',
-          });
+    refusal = inForce === undefined ? damaged(name) : removedKey(name);
   }
   throw refusal;
+}
+
+function removedKey(name: string): OperatingError {
+  return new OperatingError('EACCES', `this key was removed from pool "${name}"`, {
+    hint: 'Give one of its current keys.',
+  });
 }
 
 function damaged(name: string): OperatingError {
@@ -90,12 +95,11 @@ function damaged(name: string): OperatingError {
 
 function wrongKey(name: string, { recoveryKey }: Secret): OperatingError {
   const what = recoveryKey === 'valid' ? 'recovery key' : 'key or passphrase';
-  return new OperatingError('EACCES', `wrong ${what} for pool "${name}"`, {
-    hint:
-      recoveryKey === 'mistyped'
-        ? 'If this is the recovery key, it has a typing error. It consists of eight groups of five characters. Nothing was changed.'
-        : recoveryKey === 'valid'
-          ? 'It is typed correctly, but belongs to another pool or has been replaced. Nothing was changed.'
-          : 'Give a passphrase or key file of this pool, or its recovery key. Nothing was changed.',
-  });
+  let advice = 'Give a passphrase or key file of this pool, or its recovery key.';
+  if (recoveryKey === 'mistyped') {
+    advice = 'If this is the recovery key, it has a typing error. It consists of eight groups of five characters.';
+  } else if (recoveryKey === 'valid') {
+    advice = 'It is typed correctly, but belongs to another pool or has been replaced.';
+  }
+  return new OperatingError('EACCES', `wrong ${what} for pool "${name}"`, { hint: `${advice} Nothing was changed.` });
 }

@@ -47,6 +47,12 @@ export function beginAction(
   };
 }
 
+/** Records an action that has already succeeded. */
+export function recordSuccess(context: Context, pool: string, operation: string, details?: Details): Promise<void> {
+  const record = beginAction(context, pool, operation, details);
+  return record('ok');
+}
+
 /**
  * Runs `work` and records its outcome.
  * @param work calls `started` before a long change, so that the log shows it even if the command is killed

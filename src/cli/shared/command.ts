@@ -57,19 +57,41 @@ export type Declared = (parent: Command, context: Context, hidden?: boolean) => 
  * These verbs never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help
  * omits it.
  */
-const NEEDS_NO_KEY =
-  /^(unmount|restart|status|list|iostat|sync|demo|events|alert|install-helper|completion|server-health|systemd uninstall)\b/;
+const VERBS_WITHOUT_KEY = [
+  'unmount',
+  'restart',
+  'status',
+  'list',
+  'iostat',
+  'sync',
+  'demo',
+  'events',
+  'alert',
+  'install-helper',
+  'completion',
+  'server-health',
+  'systemd uninstall',
+];
+const NEEDS_NO_KEY = new RegExp(`^(${VERBS_WITHOUT_KEY.join('|')})\\b`);
 
-const titleOf = (command: Command): string =>
-  (command.parent?.parent ? `${titleOf(command.parent)} ` : '') + command.name();
+/** Returns the words that name a command, without "ostraka". */
+function titleOf(command: Command): string {
+  const { parent } = command;
+  return parent?.parent ? `${titleOf(parent)} ${command.name()}` : command.name();
+}
 
 /** @param names the name and its aliases, separated by bars */
 function addCommand(parent: Command, names: string, description: string, about: Help, hidden = false): Command {
-  const { help, examples = /^Example/m.test(help ?? '') ? undefined : ['photos'] } = about;
   const [name = '', ...aliases] = names.split('|');
   const added = parent.command(name, { hidden }).aliases(aliases).description(description);
-  const lines = examples?.map((words) => `  ostraka ${titleOf(added)} ${words}`.trimEnd());
-  const parts = [help?.trim(), lines && `Example:\n${lines.join('\n')}`].filter((part) => part !== undefined);
+
+  const parts = about.help === undefined ? [] : [about.help.trim()];
+  const helpHasExample = /^Example/m.test(about.help ?? '');
+  if (about.examples !== undefined || !helpHasExample) {
+    const examples = about.examples ?? ['photos'];
+    const lines = examples.map((words) => `  ostraka ${titleOf(added)} ${words}`.trimEnd());
+    parts.push(`Example:\n${lines.join('\n')}`);
+  }
   return added.addHelpText('after', `\n${parts.join('\n\n')}\n`);
 }
 
@@ -95,7 +117,8 @@ function addParameter(
   if (choices !== undefined) added.choices(choices);
   if (added instanceof Argument) {
     to.addArgument(added);
-    return (/\w+/.exec(spelling)?.[0] ?? '').replace(/^NAME$/, 'POOL').toLowerCase();
+    const placeholder = /\w+/.exec(spelling)?.[0] ?? '';
+    return placeholder === 'NAME' ? 'pool' : placeholder.toLowerCase();
   }
   if (collect !== undefined) added.argParser((text, earlier) => collect(text, earlier as never));
   to.addOption(added.makeOptionMandatory(required === true).conflicts([...conflicts]));
@@ -114,25 +137,42 @@ function declaring(worksRemotely: boolean) {
         const added = addCommand(parent, names, description, help, hidden);
         const parameters = addParameters(added, takes, declared, worksRemotely);
         return added.action(async () => {
-          const [session, given, asked] = await begin(context, added, parameters, declared, worksRemotely);
-          const span =
-            parameters.find((each) => each.span !== undefined && given[each.key] !== undefined)?.span ?? declared;
-          const { pools, partitions } = await reachOf(session, session.title, span, session.pool, asked);
-          const runFor = (own: Session, more = {}): Promise<unknown> => run(own, { ...given, ...more } as Given<T>);
-          const whole = (): Promise<unknown> => {
-            if (span === 'own' && (pools !== undefined || asked === 'all')) {
-              return runFor(session, given.partition === undefined ? { all: true } : {});
-            }
-            if (pools === undefined || span === undefined || span === 'defines' || span === 'single') {
-              return runFor(sessionOf({ ...session, partitions }));
-            }
-            return runInPartitions(session, span, pools, (name, output) =>
-              runFor(sessionOf({ ...session, pool: name, output, partitions: 'one', siblings: pools }), { pool: name }),
-            );
-          };
-          await whole().finally(() => context.output.endProgress());
+          const invocation = await begin(context, added, parameters, declared, worksRemotely);
+          const overriding = parameters.find(
+            (each) => each.span !== undefined && invocation.given[each.key] !== undefined,
+          );
+          const span = overriding?.span ?? declared;
+          await runAction(run, invocation, span).finally(() => context.output.endProgress());
         });
       },
+  });
+}
+
+/** A command line that was checked and converted. */
+interface Invocation {
+  readonly session: Session;
+  readonly given: Record<string, unknown>;
+  readonly asked: Asked;
+}
+
+/** Runs a command's action once, or once for each partition of a cluster. */
+async function runAction<T extends Takes>(
+  action: Action<T>,
+  { session, given, asked }: Invocation,
+  span: Span | undefined,
+): Promise<unknown> {
+  const { pools, partitions } = await reachOf(session, session.title, span, session.pool, asked);
+  const run = (own: Session, overrides = {}): Promise<unknown> => action(own, { ...given, ...overrides } as Given<T>);
+
+  if (span === 'own' && (pools !== undefined || asked === 'all')) {
+    return run(session, given.partition === undefined ? { all: true } : {});
+  }
+  if (pools === undefined || span === undefined || span === 'defines' || span === 'single') {
+    return run(sessionOf({ ...session, partitions }));
+  }
+  return runInPartitions(session, span, pools, (pool, output) => {
+    const partitionSession = sessionOf({ ...session, pool, output, partitions: 'one', siblings: pools });
+    return run(partitionSession, { pool });
   });
 }
 
@@ -161,7 +201,9 @@ function addParameters(to: Command, takes: Takes, span: Span | undefined, worksR
   addUnlessOwn('--endpoint <URL>', 'administer another machine', !worksRemotely);
   // commander fills the arguments from the left, so `begin` looks for missing ones if the optional pool comes first.
   if ('[POOL]' in takes) {
-    for (const argument of to.usage(to.usage()).registeredArguments) argument.argOptional();
+    // Setting the usage line first keeps the arguments marked as required in the help.
+    to.usage(to.usage());
+    for (const argument of to.registeredArguments) argument.argOptional();
   }
   return parameters;
 }
@@ -173,7 +215,86 @@ export const command = declaring(false);
 /** Declares a command that also works with `--endpoint`. It must respect `Context.remote`. */
 export const remoteCommand = declaring(true);
 
-type Added = Parameter & { readonly name: string; readonly key: string };
+interface Added extends Parameter {
+  /** As it is typed, such as `--dry-run` or `<USER>`. */
+  readonly name: string;
+  /** The name of its value, such as `dryRun`. */
+  readonly key: string;
+}
+
+interface Options {
+  readonly json?: true;
+  readonly keyFile?: string;
+  readonly endpoint?: string;
+  readonly [key: string]: unknown;
+}
+
+const isPositional = ({ name }: Added): boolean => !name.startsWith('-');
+
+/**
+ * Moves the values of a command that begins with `[POOL]` to their places. If the pool was left out, commander has put
+ * each value one place too far to the left.
+ */
+function alignArguments(
+  values: unknown[],
+  parameters: readonly Added[],
+  options: Options,
+  isRemote: boolean,
+  usage: Session['usage'],
+): void {
+  const replacingPath = parameters.find(({ replacesPath, key }) => replacesPath === true && options[key] !== undefined);
+  if (replacingPath !== undefined) {
+    const path = options.pool === undefined ? values[1] : values[0];
+    if (path !== undefined) usage(`with ${replacingPath.name}, give only the pool, and no path`);
+    values[0] ??= options.pool;
+    if (values[0] === undefined) usage("missing required argument 'POOL'");
+    return;
+  }
+
+  const positional = parameters.filter(isPositional);
+  if (positional[0]?.name !== '[POOL]') return;
+  if (values.at(-1) === undefined) values.unshift(options.pool);
+  else if (options.pool !== undefined) usage('give the pool either as an argument or with --pool');
+  values.length = positional.length;
+
+  const missing = positional.find((_, place) => place > 0 && values[place] === undefined);
+  if (missing !== undefined) usage(`missing required argument '${missing.name.slice(1, -1)}'`);
+  if (isRemote && values[0] === undefined) usage('with --endpoint, give the pool and a path from its root');
+}
+
+function refuseLocalOptions(parameters: readonly Added[], options: Options, usage: Session['usage']): void {
+  const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined);
+  if (refused !== undefined) usage(`option '${refused.name}' cannot be used with --endpoint`);
+  if (options.keyFile !== undefined) usage("option '--key-file' cannot be used with --endpoint");
+}
+
+async function connectRemote({ output }: Context, endpoint: string | undefined): Promise<Context['remote']> {
+  if (endpoint === undefined) return undefined;
+  const { remotePools } = await import('./remote.js');
+  return remotePools(output, endpoint);
+}
+
+/** Returns the converted options and arguments by their keys. */
+function parseValues(
+  parameters: readonly Added[],
+  options: Options,
+  values: readonly unknown[],
+): Record<string, unknown> {
+  const raw: Record<string, unknown> = { ...options };
+  for (const [place, { key }] of parameters.filter(isPositional).entries()) raw[key] = values[place];
+
+  const given = { ...raw };
+  for (const { key, name, parse } of parameters) {
+    if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
+  }
+  return given;
+}
+
+function wantsAllPartitions(parameters: readonly Added[], options: Options, span: Span | undefined): boolean {
+  if (options.allPartitions === true) return true;
+  const allHasOtherMeaning = span !== 'own' && parameters.some(({ name }) => name === '--all');
+  return options.all === true && !allHasOtherMeaning;
+}
 
 /** Checks and converts the command line. A command that refuses `--endpoint` has touched nothing by then. */
 async function begin(
@@ -182,79 +303,42 @@ async function begin(
   parameters: readonly Added[],
   span: Span | undefined,
   worksRemotely: boolean,
-): Promise<[Session, Record<string, unknown>, Asked]> {
+): Promise<Invocation> {
   const usage = (message: string): never => chosen.error(`error: ${message}`);
   const title = titleOf(chosen);
   const values = chosen.processedArgs as unknown[];
-  const options = chosen.optsWithGlobals<{
-    json?: true;
-    keyFile?: string;
-    endpoint?: string;
-    [key: string]: unknown;
-  }>();
-  const positional = parameters.filter(({ name }) => !name.startsWith('-'));
+  const options = chosen.optsWithGlobals<Options>();
   context.output.wantsJson = options.json === true;
+
+  // The `--endpoint` after "share" is an option of that command, and names no other machine.
   const trailing = parameters.some(({ key }) => key === 'endpoint') ? undefined : options.endpoint;
   const endpoint = context.endpoint ?? trailing;
   if (context.endpoint !== undefined && trailing !== undefined) usage("option '--endpoint <URL>' is given twice");
-  const replacing = parameters.find(
-    ({ replacesPath, key }) => replacesPath === true && options[key] !== undefined,
-  )?.name;
-  if (replacing !== undefined) {
-    if (values[options.pool === undefined ? 1 : 0] !== undefined) {
-      usage(`with ${replacing}, give only the pool, and no path`);
-    }
-    values[0] ??= options.pool ?? usage("missing required argument 'POOL'");
-  } else if (positional[0]?.name === '[POOL]') {
-    if (values.at(-1) === undefined) values.unshift(options.pool);
-    else if (options.pool !== undefined) usage('give the pool either as an argument or with --pool');
-    values.length = positional.length;
-    const missing = positional.find((_, place) => place > 0 && values[place] === undefined);
-    if (missing !== undefined) usage(`missing required argument '${missing.name.slice(1, -1)}'`);
-    if (endpoint !== undefined && values[0] === undefined) {
-      usage('with --endpoint, give the pool and a path from its root');
-    }
-  }
+  alignArguments(values, parameters, options, endpoint !== undefined, usage);
   if (endpoint !== undefined) {
-    const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined)?.name;
     if (!worksRemotely) usage(`"ostraka ${title}" works only on the pool's own machine, and not with --endpoint`);
-    if ((refused ?? options.keyFile) !== undefined) {
-      usage(`option '${refused ?? '--key-file'}' cannot be used with --endpoint`);
-    }
+    refuseLocalOptions(parameters, options, usage);
   }
-  const reach = async (): Promise<Context['remote']> =>
-    endpoint === undefined ? undefined : (await import('./remote.js')).remotePools(context.output, endpoint);
-  const place = positional.findIndex(({ key }) => key === 'pool');
-  const typed = values[place];
-  let remote = typeof typed === 'string' && typed.endsWith('.0') ? await reach() : undefined;
-  if (typed !== undefined) values[place] = (await firstPartition({ ...context, remote }, title, typed)) ?? typed;
+
+  const poolPlace = parameters.filter(isPositional).findIndex(({ key }) => key === 'pool');
+  const typedPool = values[poolPlace];
+  const mayBeFirstPartition = typeof typedPool === 'string' && typedPool.endsWith('.0');
+  let remote = mayBeFirstPartition ? await connectRemote(context, endpoint) : undefined;
+  if (typedPool !== undefined) {
+    const cluster = await firstPartition({ ...context, remote }, title, typedPool);
+    values[poolPlace] = cluster ?? typedPool;
+  }
   if (endpoint === undefined) await resolveArguments(context, chosen);
-  const raw = { ...options, ...Object.fromEntries(positional.map(({ key }, place) => [key, values[place]])) };
-  const given: Record<string, unknown> = { ...raw };
-  for (const { key, name, parse } of parameters) {
-    if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
-  }
-  remote ??= await reach();
+  const given = parseValues(parameters, options, values);
+
+  remote ??= await connectRemote(context, endpoint);
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
-  const wantsAll =
-    options.allPartitions === true ||
-    (options.all === true && (span === 'own' || !parameters.some(({ name }) => name === '--all')));
-  const asked = wantsAll ? 'all' : typed === pool ? 'name' : 'one';
-  return [
-    sessionOf({
-      ...context,
-      folders,
-      remote,
-      keyFile: options.keyFile,
-      pool,
-      title,
-      usage,
-      typedVerb: chosen.parent?.args[0],
-    }),
-    given,
-    asked,
-  ];
+  const typedVerb = chosen.parent?.args[0];
+  const session = sessionOf({ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb });
+
+  if (wantsAllPartitions(parameters, options, span)) return { session, given, asked: 'all' };
+  return { session, given, asked: typedPool === pool ? 'name' : 'one' };
 }
 
 function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 'ask'>): Session {
@@ -264,15 +348,13 @@ function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 
     get context() {
       return session;
     },
-    open: (work, how) =>
-      withPool(
-        session,
-        pool,
-        title,
-        async (client, opened) =>
-          work(partitions === undefined ? client : await scopedClient(client, partitions), opened),
-        how,
-      ),
+    open(work, how) {
+      const scopedWork: typeof work = async (client, opened) => {
+        const scoped = partitions === undefined ? client : await scopedClient(client, partitions);
+        return work(scoped, opened);
+      };
+      return withPool(session, pool, title, scopedWork, how);
+    },
     read: (work) => session.open(work, { quiet: true }),
     send: (request) => session.open((client) => client.request(request), { quiet: request }),
     async ask(request) {

@@ -46,16 +46,23 @@ export async function requestHealth(client: Client): Promise<HealthSummary> {
 export async function allPools(context: Context, fails: boolean): Promise<StatusReport[]> {
   const { folders, output, remote } = context;
   // An endpoint serves one pool, or the partitions of one cluster.
-  const served = remote && (await requestStatus(remote(undefined)));
-  if (served !== undefined && served.cluster === undefined) return [served];
-  const partitions = served?.cluster && partitionNames(served.cluster);
+  let names: readonly string[];
+  if (remote === undefined) {
+    names = await definedPools(folders);
+  } else {
+    const served = await requestStatus(remote(undefined));
+    if (served.cluster === undefined) return [served];
+    names = partitionNames(served.cluster);
+  }
+
   const reports: StatusReport[] = [];
-  for (const name of partitions ?? (await definedPools(folders))) {
+  for (const name of names) {
     try {
       reports.push(await statusOf(context, name));
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      output.warning(`${name}: ${error.message}${error.path === undefined ? '' : ` (${error.path})`}`);
+      const place = error.path === undefined ? '' : ` (${error.path})`;
+      output.warning(`${name}: ${error.message}${place}`);
       if (error.hint !== undefined) output.note(`  what to do: ${error.hint}`);
       if (fails) process.exitCode = exitCodeOf(error);
     }

@@ -39,7 +39,10 @@ export async function refuseLockedPool(context: Context, name: string, verb: str
   if (definition !== undefined) await unlockToOpen(context, definition);
   await refuseLocks(context, name, verb).catch(async (thrown: unknown) => {
     const error = asOperatingError(thrown);
-    if (error.code === 'EPERM') await beginAction(context, name, verb.replace(' ', '-'))(error);
+    if (error.code === 'EPERM') {
+      const record = beginAction(context, name, verb.replace(' ', '-'));
+      await record(error);
+    }
     throw thrown;
   });
 }
@@ -85,7 +88,8 @@ async function heldSnapshots(client: Client): Promise<ListedSnapshot[]> {
  * unlocked.
  */
 async function refuseHeldSnapshots(context: Context, name: string, verb: string): Promise<void> {
-  const isEncrypted = (await findDefinition(context.folders, name))?.encryption !== undefined;
+  const definition = await findDefinition(context.folders, name);
+  const isEncrypted = definition?.encryption !== undefined;
   const hint = 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.';
   const held = await withPool(context, name, verb, heldSnapshots, inspecting(verb)).catch((thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);

@@ -37,14 +37,16 @@ export class Output {
 
   /** Returns an output whose texts first go to `filter`, which returns what is to be written. */
   filtered(filter: (text: string, isResult: boolean) => string | undefined): Output {
-    const through = (sink: TextSink): TextSink =>
-      new Proxy(sink, {
-        get: (target, name: keyof TextSink) =>
-          name === 'write'
-            ? (text: string, done?: () => void) => target.write(text && (filter(text, sink === this.out) ?? ''), done)
-            : target[name],
-      });
-    return Object.assign(new Output(through(this.out), through(this.errors), this.env), { wantsJson: this.wantsJson });
+    const through = (sink: TextSink): TextSink => {
+      const write: TextSink['write'] = (text, done) => {
+        const kept = text === '' ? '' : filter(text, sink === this.out);
+        return sink.write(kept ?? '', done);
+      };
+      return new Proxy(sink, { get: (target, name: keyof TextSink) => (name === 'write' ? write : target[name]) });
+    };
+    const output = new Output(through(this.out), through(this.errors), this.env);
+    output.wantsJson = this.wantsJson;
+    return output;
   }
 
   /** Prints exactly one line. */
@@ -107,12 +109,14 @@ export class Output {
    * @param last closes the array
    */
   jsonItems(items: readonly unknown[], before: number, last: boolean): void {
-    const texts = items.map(
-      (item, i) => `${before + i === 0 ? '[' : ','}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`,
-    );
-    if (this.wantsJson) {
-      this.#write(this.out, texts.join('') + (!last ? '' : before + items.length === 0 ? '[]\n' : '\n]\n'));
-    }
+    if (!this.wantsJson) return;
+    const texts = items.map((item, i) => {
+      const separator = before + i === 0 ? '[' : ',';
+      return `${separator}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`;
+    });
+    const isEmpty = before + items.length === 0;
+    if (last) texts.push(isEmpty ? '[]\n' : '\n]\n');
+    this.#write(this.out, texts.join(''));
   }
 
   /** Waits for a slow reader of standard output. Node would otherwise buffer a pipe's output without limit. */
@@ -236,12 +240,7 @@ export class Output {
   error(thrown: unknown): void {
     const red = this.#errorColours.red('ostraka:');
     if (!(thrown instanceof OperatingError)) {
-      const summary = String(thrown);
-      const stack = thrown instanceof Error ? (thrown.stack ?? '') : '';
-      const frames = stack
-        .slice(thrown instanceof Error ? stack.indexOf(thrown.message) + thrown.message.length : 0)
-        .split('\n');
-      this.#printErrors([`${red} internal error: ${summary}`, ...frames.slice(1)]);
+      this.#printErrors([`${red} internal error: ${String(thrown)}`, ...stackFrames(thrown)]);
       return;
     }
     const { message, disk, path, hint } = thrown;
@@ -273,12 +272,23 @@ export class Output {
   }
 }
 
+/** Returns the lines of a stack trace after the error's message, which may itself have several lines. */
+function stackFrames(thrown: unknown): string[] {
+  if (!(thrown instanceof Error)) return [];
+  const { stack = '', message } = thrown;
+  const messageEnd = stack.indexOf(message) + message.length;
+  return stack.slice(messageEnd).split('\n').slice(1);
+}
+
+/** What stands before and after a path in a sentence, unless it is only a part of another path. */
+const BEFORE_PATH = /(^|[\s'"(])$/;
+const AFTER_PATH = /^($|[\s'"):,;/]|\.( |$))/;
+
 /** Counts how often the text names a path, or a file below it. */
 function mentions(text: string, path: string): number {
   const pieces = text.split(path);
-  return pieces
-    .slice(1)
-    .filter((after, i) => /(^|[\s'"(])$/.test(pieces[i] ?? '') && /^($|[\s'"):,;/]|\.( |$))/.test(after)).length;
+  const whole = pieces.slice(1).filter((after, i) => BEFORE_PATH.test(pieces[i] ?? '') && AFTER_PATH.test(after));
+  return whole.length;
 }
 
 /** Converts paths from the index's form (one character for each byte) to text with a leading slash. */

@@ -51,6 +51,7 @@ export type Takes = Readonly<Record<string, string | Parameter>>;
 /** The values of a command line: `user` for `<USER>`, `dryRun` for `--dry-run`, and `pool` for `<NAME>`. */
 export type Given<T extends Takes> = { readonly [K in keyof T as KeyOf<K>]: Values<T>[K] };
 
+/** The text up to the first delimiter: `USER` of `USER...>`. */
 type Word<S> = S extends `${infer C}${infer Rest}`
   ? C extends '>' | ']' | '[' | '.' | '|' | ' '
     ? ''
@@ -59,6 +60,7 @@ type Word<S> = S extends `${infer C}${infer Rest}`
 type Camel<S extends string> = S extends `${infer Head}-${infer Rest}` ? `${Head}${Capitalize<Camel<Rest>>}` : S;
 type ArgumentKey<S extends string> = S extends 'NAME' ? 'pool' : Lowercase<S>;
 type OptionKey<S> = Camel<Word<S extends `no-${infer Name}` ? Name : S>>;
+/** The key of a spelling in `Given`. `addParameter` derives the same key at run time. */
 type KeyOf<K> = K extends `${string}--${infer S}`
   ? OptionKey<S>
   : K extends `${infer Mark}${infer S}`
@@ -72,12 +74,15 @@ type Text<K, P> = P extends { choices: readonly (infer Choice)[] }
   : K extends `${string}...${'>' | ']'}`
     ? string[]
     : string;
+/** The value that commander gives a parameter. */
 type Plain<K, P> = K extends `--no-${string}` ? boolean : K extends `${string}${'>' | ']'}` ? Text<K, P> : true;
+/** The value after the parameter's own `parse` or `collect`. */
 type Converted<K, P> = P extends { parse: (...given: never) => infer V }
   ? V
   : P extends { collect: (...given: never) => infer V }
     ? V
     : Plain<K, P>;
+/** `undefined` if the parameter can be without a value. */
 type Absent<K, P> = K extends `<${string}` | `[${string}...]`
   ? never
   : P extends { default: unknown } | { required: true }
@@ -127,11 +132,8 @@ export function parseLast(text: string): number {
 
 export function parseOwnerId(text: string, option: string): number {
   if (/^\s*\d+\s*$/.test(text) && Number(text) <= OWNER_ID_MAX) return Number(text);
-  return invalid(
-    option,
-    text,
-    `Give a number from 0 to ${OWNER_ID_MAX}, as "id -${option === '--uid' ? 'u' : 'g'} USER" prints it.`,
-  );
+  const idCommand = option === '--uid' ? 'id -u USER' : 'id -g USER';
+  return invalid(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "${idCommand}" prints it.`);
 }
 
 /** Returns a rejection handler that expects one error, and passes the others on. */

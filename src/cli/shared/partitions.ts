@@ -3,7 +3,7 @@
  * them in a cluster of the scope "all", and otherwise for partition 0 unless the command has `--all`.
  */
 import type { Client } from '../../admin/operations.js';
-import { asOperatingError, crashOnBug, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
 import { partitionName, partitionNames } from '../../pool/config/partition-name.js';
 import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import type { Context } from './context.js';
@@ -22,31 +22,43 @@ interface Cluster {
   readonly scope: 'all' | 'one' | 'unknown';
 }
 
+/** Returns the cluster that the pool's definition on this machine names. */
+async function definedCluster({ folders }: Context, pool: string | undefined): Promise<string | undefined> {
+  if (pool === undefined || !isPoolName(pool)) return undefined;
+  const definition = await findDefinition(folders, pool).catch(ignoreFailure);
+  return definition?.cluster?.name;
+}
+
 /**
  * Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell
  * what they can.
  */
 async function clusterOf(context: Context, pool: string | undefined): Promise<Cluster | undefined> {
-  const { folders, remote } = context;
-  const unanswered = (thrown: unknown): undefined => void crashOnBug(thrown);
-  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(unanswered);
-  const find = async (name = '') =>
-    isPoolName(name) ? await findDefinition(folders, name).catch(ignoreFailure) : undefined;
-  const cluster = (await find(pool))?.cluster?.name;
+  const { remote } = context;
+  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(ignoreFailure);
+
+  const cluster = await definedCluster(context, pool);
   if (cluster === undefined) return undefined;
-  const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(unanswered);
-  let partitions = 1;
-  while (answer === undefined && (await find(partitionName(cluster, partitions)))?.cluster?.name === cluster) {
-    partitions++;
+  const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(ignoreFailure);
+  if (answer !== undefined) return answer;
+
+  for (let partitions = 1; ; partitions++) {
+    const clusterOfNext = await definedCluster(context, partitionName(cluster, partitions));
+    if (clusterOfNext !== cluster) return { cluster, partitions, scope: 'unknown' };
   }
-  return answer ?? { cluster, partitions, scope: 'unknown' };
 }
 
 /** Returns the name of the pool if the text is `CLUSTER.0`. */
 export async function firstPartition(context: Context, title: string, text: unknown): Promise<string | undefined> {
-  const name = typeof text === 'string' && !NEEDS_CLUSTER.test(title) ? /^(.+)\.0$/.exec(text)?.[1] : undefined;
+  if (typeof text !== 'string' || NEEDS_CLUSTER.test(title)) return undefined;
+  const name = /^(.+)\.0$/.exec(text)?.[1];
   if (name === undefined || !isPoolName(`${name}.0`)) return undefined;
-  if (context.remote !== undefined) return (await clusterOf(context, undefined))?.cluster === name ? name : undefined;
+  if (context.remote !== undefined) {
+    const served = await clusterOf(context, undefined);
+    return served?.cluster === name ? name : undefined;
+  }
+
+  // A pool may itself have a name that ends in ".0".
   const [own, base] = await Promise.all(
     [`${name}.0`, name].map((each) => findDefinition(context.folders, each).catch(ignoreFailure)),
   );
@@ -84,13 +96,12 @@ export async function reachOf(
   if (cluster !== pool) return {};
   if (asked === 'one') return scope === 'all' ? { partitions: 'one' } : {};
   if (asked === 'name' && scope !== 'all') {
-    const option =
-      span === 'single'
-        ? `The others are ${cluster}.1 and so on`
-        : `For all of them, add --all${/^(lost|quota) /.test(title) ? '-partitions' : ''}`;
+    // The `--all` of these commands has another meaning.
+    const option = /^(lost|quota) /.test(title) ? '--all-partitions' : '--all';
+    const advice = span === 'single' ? `The others are ${cluster}.1 and so on` : `For all of them, add ${option}`;
     const subject = scope === 'one' ? 'This' : 'The node is not running, so this';
     if (partitions > 1 && span !== 'own') {
-      context.output.note(`${subject} covers only partition 0 of ${partitions}. ${option}.`);
+      context.output.note(`${subject} covers only partition 0 of ${partitions}. ${advice}.`);
     }
     return {};
   }
@@ -140,24 +151,28 @@ async function runPass(
   let hasPrinted = false;
   for (const [partition, pool] of pools.entries()) {
     let json = '';
-    let hasHeading = pools.length === 1 || span === 'first';
+    let needsHeading = pools.length > 1 && span !== 'first';
     const own = output.filtered((text, isResult) => {
-      if (isResult && output.wantsJson) return void (json += text);
-      if (!hasHeading && hasPrinted) output.line();
-      if (!hasHeading) output.remark(output.colours.bold(`Partition ${pools[0]}.${partition}:`));
-      hasHeading = hasPrinted = true;
+      if (isResult && output.wantsJson) {
+        json += text;
+        return undefined;
+      }
+      if (needsHeading) {
+        if (hasPrinted) output.line();
+        output.remark(output.colours.bold(`Partition ${pools[0]}.${partition}:`));
+        needsHeading = false;
+      }
+      hasPrinted = true;
       return text;
     });
     try {
       process.exitCode = undefined;
-      pass.marks.add(await run(pool, own).finally(() => own.endProgress()));
+      const mark = await run(pool, own).finally(() => own.endProgress());
+      pass.marks.add(mark);
       pass.codes.push(Number(process.exitCode ?? 0));
       const document: unknown = json === '' ? {} : JSON.parse(json);
-      pass.documents.push({
-        pool,
-        partition,
-        ...(Array.isArray(document) ? { items: document } : (document as object)),
-      });
+      const fields = Array.isArray(document) ? { items: document } : (document as object);
+      pass.documents.push({ pool, partition, ...fields });
       if (span === 'first') break;
     } catch (thrown) {
       // A usage error is the same for all partitions.
@@ -168,6 +183,15 @@ async function runPass(
     }
   }
   return pass;
+}
+
+/** Returns the error that stands for the entire pass, if a list of the partitions would only repeat it. */
+function commonError({ documents, failed, absent }: Pass, partitions: number): OperatingError | undefined {
+  const failures = [...failed.values()];
+  const first = failures[0] ?? absent[0];
+  if (first === undefined || partitions === 1) return first;
+  if (documents.length > 0 || failures.length === 1) return undefined;
+  return failures.every(({ message }) => message === first.message) ? first : undefined;
 }
 
 /**
@@ -181,23 +205,18 @@ export async function runInPartitions(
   run: (pool: string, output: Output) => Promise<unknown>,
 ): Promise<void> {
   let pass = await runPass(output, span, pools, run);
-  if ([...pass.marks].filter((mark) => typeof mark === 'string').length > 1) {
+  const bucketMaps = [...pass.marks].filter((mark) => typeof mark === 'string');
+  if (bucketMaps.length > 1) {
     output.note('Buckets have changed their partitions meanwhile, so the command runs once more.');
     pass = await runPass(output, span, pools, run);
   }
-  const { documents, failed, absent, codes } = pass;
+
+  const { documents, failed, codes } = pass;
   // A fault that remains in one partition matters more than a repair in another.
   process.exitCode = codes.find((code) => code !== 0 && code !== exitCodes.repaired.code) ?? Math.max(0, ...codes);
-  const [first = absent[0], ...rest] = failed.values();
-  if (
-    first !== undefined &&
-    documents.length === 0 &&
-    rest.every(({ message }) => message === first.message) &&
-    failed.size !== 1
-  ) {
-    throw first;
-  }
-  if (first !== undefined && pools.length === 1) throw first;
+  const common = commonError(pass, pools.length);
+  if (common !== undefined) throw common;
+
   output.result({
     cluster: pools[0],
     partitions: documents,

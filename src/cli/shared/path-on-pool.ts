@@ -61,17 +61,20 @@ export async function withPath<T>(
   const literal = `/${namesOf(text).join('/')}`;
   // Outside the mount, "." is not the root of the pool. The user who lists two directories of this machine means no
   // pool at all.
-  if (!mounted && !isAbsolute(text) && (names.length === 0 || (!session.remote && (await exists(text))))) {
-    refuse(
-      'EINVAL',
-      `${text} is not in a mount of pool "${pool}"`,
-      `Write ${path} for ${path === '/' ? 'the entire' : 'that path in the'} pool.`,
-    );
+  if (!mounted && !isAbsolute(text)) {
+    const meansLocalPath = names.length === 0 || (!session.remote && (await exists(text)));
+    if (meansLocalPath) {
+      const meaning = path === '/' ? 'the entire pool' : 'that path in the pool';
+      refuse('EINVAL', `${text} is not in a mount of pool "${pool}"`, `Write ${path} for ${meaning}.`);
+    }
   }
-  const isAmbiguous = async (client: Client): Promise<unknown> =>
-    literal !== path &&
-    !/^\.(\/|$)/.test(text) &&
-    client.request({ verb: 'lock-show', path: literal }).catch(ignoreFailure);
+
+  // A path that leads into the mount may also exist, as it was typed, below the root of the pool.
+  const isAmbiguous = async (client: Client): Promise<boolean> => {
+    if (literal === path || text === '.' || text.startsWith('./')) return false;
+    const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreFailure);
+    return found !== undefined;
+  };
   const checked: Work<T> = async (client, opened) => {
     if (await isAmbiguous(client)) {
       refuse(
@@ -87,7 +90,9 @@ export async function withPath<T>(
 
 /** The mount point of another machine means nothing here. */
 export async function lastMountpoint({ folders, pool, remote }: Session): Promise<string | undefined> {
-  return remote === undefined ? ((await readDefinition(folders, pool)).lastMountpoint ?? undefined) : undefined;
+  if (remote !== undefined) return undefined;
+  const definition = await readDefinition(folders, pool);
+  return definition.lastMountpoint ?? undefined;
 }
 
 /** Returns the absolute path of something that the daemon is to open. Another machine has another working directory. */
@@ -115,8 +120,10 @@ async function onMount<T>(folders: Folders, path: string, work: (found: PathOnPo
       hint: 'This command works only on the present files.',
     });
   }
+
   const definition = await findDefinition(folders, pool);
-  return closing(definition && (await reachDaemon(folders, definition)), async (client) => {
+  const daemon = definition === undefined ? undefined : await reachDaemon(folders, definition);
+  return closing(daemon, async (client) => {
     // The pools of different users may have the same name, and the same inode numbers.
     if (client === undefined || !(await serves(client, found.dev))) {
       throw new OperatingError('ENOTCONN', `the daemon of pool "${pool}" at this path cannot be reached`, {
@@ -138,7 +145,9 @@ async function onMount<T>(folders: Folders, path: string, work: (found: PathOnPo
 
 async function serves(client: Client, device: number): Promise<boolean> {
   const { mountpoint } = await client.request({ verb: 'status' });
-  return mountpoint !== null && (await stat(mountpoint).catch(ignoreFailure))?.dev === device;
+  if (mountpoint === null) return false;
+  const root = await stat(mountpoint).catch(ignoreFailure);
+  return root?.dev === device;
 }
 
 const namesOf = (path: string): string[] => path.split('/').filter((name) => name !== '' && name !== '.');

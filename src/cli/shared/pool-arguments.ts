@@ -43,7 +43,8 @@ export async function resolveArguments(context: Context, verb: Command): Promise
     }
     if (typeof text !== 'string') continue;
     if (kind === 'NAME' || kind === 'POOL') {
-      values[place] = pool = await poolName(context.folders, text);
+      pool = await poolName(context.folders, text);
+      values[place] = pool;
     } else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined) {
       values[place] = await diskName(context, await readDefinition(context.folders, pool), text);
     }
@@ -55,7 +56,8 @@ export async function resolveArguments(context: Context, verb: Command): Promise
  */
 async function poolName(folders: Folders, text: string): Promise<string> {
   if (text === '' || (isPoolName(text) && (await exists(definitionPath(folders, text))))) return text;
-  const { path } = await (await pathResolver())(text);
+  const physical = await pathResolver();
+  const { path } = await physical(text);
   const found = await poolsAt(folders, path);
   const [only, other] = found;
   if (only !== undefined && other === undefined) return only.name;
@@ -65,7 +67,9 @@ async function poolName(folders: Folders, text: string): Promise<string> {
       hint: `Give the pool's name: ${found.map(({ name }) => name).join(', ')}.`,
     });
   }
-  const mount = (await mountTable()).findLast(({ mountpoint }) => `${path}/`.startsWith(`${mountpoint}/`));
+
+  const mounts = await mountTable();
+  const mount = mounts.findLast(({ mountpoint }) => `${path}/`.startsWith(`${mountpoint}/`));
   const ours = mount?.type === MOUNT_TYPE && isPoolName(mount.source);
   // If the definition of the mounted pool is damaged, that is the cause to report.
   if (ours && mount.mountpoint === path) await findDefinition(folders, mount.source);
@@ -85,7 +89,8 @@ async function poolName(folders: Folders, text: string): Promise<string> {
  * @param path in the form that the mount table uses
  */
 export async function poolsAt(folders: Folders, path: string): Promise<PoolDefinition[]> {
-  const mount = (await mountTable()).findLast(({ mountpoint, type }) => mountpoint === path && type === MOUNT_TYPE);
+  const mounts = await mountTable();
+  const mount = mounts.findLast(({ mountpoint, type }) => mountpoint === path && type === MOUNT_TYPE);
   const found: PoolDefinition[] = [];
   for (const name of await definedPools(folders)) {
     if (mount !== undefined && name !== mount.source) continue;
@@ -104,7 +109,8 @@ export async function poolsAt(folders: Folders, path: string): Promise<PoolDefin
  */
 async function hasMoved(folders: Folders, definition: PoolDefinition, mount: MountEntry): Promise<boolean> {
   const { poolStatus } = await import('../../admin/client/pool-status.js');
-  return (await poolStatus(folders, definition).catch(ignoreFailure))?.mountpoint === mount.mountpoint;
+  const status = await poolStatus(folders, definition).catch(ignoreFailure);
+  return status?.mountpoint === mount.mountpoint;
 }
 
 const severalDisks = (text: string): OperatingError =>
@@ -130,10 +136,12 @@ async function diskName({ output }: Context, { members }: PoolDefinition, text: 
   }
   if (here !== undefined) return absolute;
   if (text === '') return text;
+
   const physical = await pathResolver();
   const { path } = await physical(text);
   const places = await Promise.all(members.map(({ directory }) => physical(directory)));
-  const [only, other] = new Set(members.filter((_, i) => places[i]?.path === path).map(({ directory }) => directory));
+  const atPath = members.filter((_, i) => places[i]?.path === path);
+  const [only, other] = new Set(atPath.map(({ directory }) => directory));
   if (only !== undefined && other !== undefined) throw severalDisks(text);
   // The daemon may know the disk by a directory that the definition lacks. It has another working directory.
   const isPath = text.includes('/') || text.startsWith('.') || (await exists(absolute));
@@ -144,11 +152,10 @@ async function diskName({ output }: Context, { members }: PoolDefinition, text: 
 function storeName(members: PoolDefinition['members'], text: string): string {
   const places = members.map(({ directory }) => directory);
   const address = text.includes('?') ? resolvePlace(text) : undefined;
-  const [only, other] = new Set(
-    places.filter((place) =>
-      address === undefined ? place.startsWith(`${text.replace(/\/+$/, '')}?`) : isSamePlace(place, address),
-    ),
-  );
+  const beforeOptions = `${text.replace(/\/+$/, '')}?`;
+  const matches = (place: string): boolean =>
+    address === undefined ? place.startsWith(beforeOptions) : isSamePlace(place, address);
+  const [only, other] = new Set(places.filter(matches));
   if (other !== undefined) throw severalDisks(text);
   return only ?? resolvePlace(text);
 }

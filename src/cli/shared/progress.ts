@@ -27,7 +27,11 @@ export interface Progress {
 
 function percentText(fraction: number): string {
   // Rounding down keeps unfinished work from showing 100 %.
-  return `${fraction < 0.1 ? (Math.floor(fraction * 1000) / 10).toFixed(1) : Math.floor(fraction * 100 + 1e-9)} %`;
+  if (fraction < 0.1) {
+    const tenths = Math.floor(fraction * 1000);
+    return `${(tenths / 10).toFixed(1)} %`;
+  }
+  return `${Math.floor(fraction * 100 + 1e-9)} %`;
 }
 
 function joined(parts: readonly string[], message: string | null | undefined): string {
@@ -52,9 +56,11 @@ export function barLine(progress: Progress, columns: number): string {
   while (parts.length > 1 && stringWidth(line(parts)) >= columns) parts.pop();
   const full = line(parts, progress.message);
   if (stringWidth(full) < columns) return full;
-  return stringWidth(line(parts, 'some…')) < columns
-    ? `${splitToWidth(full, columns - 2)[0] ?? ''}…`
-    : (splitToWidth(line(parts), columns - 1)[0] ?? '');
+
+  const hasRoomForMessage = stringWidth(line(parts, 'some…')) < columns;
+  if (!hasRoomForMessage) return splitToWidth(line(parts), columns - 1)[0] ?? '';
+  const [beginning = ''] = splitToWidth(full, columns - 2);
+  return `${beginning}…`;
 }
 
 export interface ProgressView {

@@ -9,9 +9,8 @@ import type { Output } from './output.js';
 
 /** @throws OperatingError EINVAL if the endpoint or the token is not valid */
 export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => Client {
-  const token =
-    process.env.OSTRAKA_TOKEN ||
-    refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
+  const token = process.env.OSTRAKA_TOKEN;
+  if (!token) refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
   const connect = (pool: string | undefined): Client => {
     // With a task, the server answers long work step by step, as the control socket does.
     const api = new AdminClient({ endpoint, token, pool });

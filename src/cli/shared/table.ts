@@ -36,14 +36,14 @@ export function tableLines(rows: readonly Row[], layout: TableLayout): string[] 
   const widths = head.map((_, index) => rows.reduce((most, row) => Math.max(most, stringWidth(row[index] ?? '')), 0));
   const [first = 0] = widths;
   const total = widths.reduce((sum, width) => sum + GAP.length + width, -GAP.length);
-  const key = {
-    index: 0,
-    width: total > layout.columns && first > layout.columns / 2 ? stringWidth(head[0] ?? '') : first,
-  };
-  return blocksOf(widths, layout.columns - key.width, layout.prose).flatMap((block, i) => [
-    ...(i > 0 ? [''] : []),
-    ...rows.flatMap((row) => rowLines(row, key, block, layout)),
-  ]);
+  const isKeyTooWide = total > layout.columns && first > layout.columns / 2;
+  const key = { index: 0, width: isKeyTooWide ? stringWidth(head[0] ?? '') : first };
+
+  const blocks = blocksOf(widths, layout.columns - key.width, layout.prose);
+  return blocks.flatMap((block, i) => {
+    const lines = rows.flatMap((row) => rowLines(row, key, block, layout));
+    return i === 0 ? lines : ['', ...lines];
+  });
 }
 
 /** Distributes the columns after the first over blocks that are at most `room` wide. */
@@ -79,15 +79,14 @@ function rowLines(row: Row, key: Column, block: readonly Column[], layout: Table
     width,
     lines: index === 0 && keyAbove ? [] : cell(index, width),
   }));
-  const lines = Array.from({ length: Math.max(...cells.map(({ lines }) => lines.length)) }, (_, i) =>
-    cells
-      .map(({ index, width, lines }) => {
-        const text = lines[i] ?? '';
-        const padding = ' '.repeat(Math.max(0, width - stringWidth(text)));
-        return layout.right.includes(index) ? padding + text : text + padding;
-      })
-      .join(GAP)
-      .trimEnd(),
-  );
+  const height = Math.max(...cells.map((each) => each.lines.length));
+  const lines = Array.from({ length: height }, (_, i) => {
+    const padded = cells.map((each) => {
+      const text = each.lines[i] ?? '';
+      const padding = ' '.repeat(Math.max(0, each.width - stringWidth(text)));
+      return layout.right.includes(each.index) ? padding + text : text + padding;
+    });
+    return padded.join(GAP).trimEnd();
+  });
   return keyAbove ? [...cell(0, layout.columns), ...lines] : lines;
 }

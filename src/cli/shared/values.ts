@@ -23,7 +23,10 @@ export const formatLockEnd = (until: string | null): string =>
 export function formatSince(seconds: number): string {
   const ago = nowSeconds() - seconds;
   if (ago > 7 * DAY_SECONDS) return `on ${formatDay(seconds)}`;
-  return ago < 2 ? 'just now' : `${formatDuration(ago < 60 ? ago : ago - (ago % 60)).replace(/ 0 (s|min|h)$/, '')} ago`;
+  if (ago < 2) return 'just now';
+  const rounded = ago < 60 ? ago : ago - (ago % 60);
+  const duration = formatDuration(rounded).replace(/ 0 (s|min|h)$/, '');
+  return `${duration} ago`;
 }
 
 /** The sentence for an empty list. */

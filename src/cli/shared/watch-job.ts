@@ -88,7 +88,7 @@ export async function watchJob<K extends Kind>(
   kind: K,
   between?: () => Promise<void>,
 ): Promise<JobOf<K>> {
-  for (; ; await systemClock.sleep(POLL_MS)) {
+  for (;;) {
     const answer = await requestJob(client, kind, 'status');
     if (!isActive(answer.job)) {
       output.endProgress();
@@ -96,6 +96,7 @@ export async function watchJob<K extends Kind>(
     }
     output.progress(kind, progressOf(answer.job));
     await between?.();
+    await systemClock.sleep(POLL_MS);
   }
 }
 
@@ -167,8 +168,10 @@ export async function controlJob<K extends Kind>(
   const { rate, priority, waits, follows } = given;
   const action = actionOf(given);
   if (priority !== undefined && action !== 'start') refuse('EINVAL', `--${action} and --priority exclude each other`);
-  const pace = { ...(rate !== undefined && { rate: rate || null }), ...(priority !== undefined && { priority }) };
-  const options = Object.keys(pace).length === 0 ? given.options : { ...given.options, ...pace };
+  let { options } = given;
+  if (rate !== undefined) options = { ...options, rate: rate === 0 ? null : rate };
+  if (priority !== undefined) options = { ...options, priority };
+
   let answer = await requestJob(client, kind, action, action === 'start' ? options : undefined);
   given.onAccepted?.();
   if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);

@@ -84,13 +84,15 @@ export async function withPool<T>(
     }
     return await closing(client, async () => {
       const result = await work(client, { unmounted: true });
-      ({ stays } = await client.request({ verb: 'release' }));
+      const released = await client.request({ verb: 'release' });
+      stays = released.stays;
       return result;
     });
   } finally {
     // Closing the IPC channel tells the daemon that this command no longer needs it.
     launched.disconnect();
-    await (stays ? Promise.race([launched.ended, systemClock.sleep(LINGER_MS)]) : launched.ended);
+    if (stays) await Promise.race([launched.ended, systemClock.sleep(LINGER_MS)]);
+    else await launched.ended;
     launched.unref();
   }
 }
@@ -110,9 +112,10 @@ async function joinOrLaunch(
   const progress = (text: string): void => {
     if (showsProgress) output.note(text);
   };
-  const launch = { folders, pool: definition.name, mountpoint: undefined, work: verb, foreground: false };
   let noteAtMs = systemClock.monotonicMs() + SILENT_MS;
-  for (let endMs = Infinity; ; await systemClock.sleep(REFUSED_POLL_MS)) {
+  let endMs = Infinity;
+  for (;;) {
+    const wasRefused = endMs < Infinity;
     try {
       const joined = await join(folders, definition, quiet);
       if (joined !== undefined) return joined;
@@ -127,20 +130,32 @@ async function joinOrLaunch(
         const justOpened = await join(folders, definition, quiet);
         if (justOpened !== undefined) return justOpened;
         // After a refusal, check the locks first: a new daemon would only be refused again.
-        if (endMs < Infinity) await refuseOpenPool(definition);
-        return launchDaemon({ ...launch, mountOptions, keys, progress });
+        if (wasRefused) await refuseOpenPool(definition);
+        return launchDaemon({
+          folders,
+          pool: definition.name,
+          mountpoint: undefined,
+          work: verb,
+          foreground: false,
+          mountOptions,
+          keys,
+          progress,
+        });
       });
       if (opened !== undefined) return opened;
-      if (systemClock.monotonicMs() < noteAtMs) continue;
-      output.note('Another command is opening the pool: waiting…');
-      noteAtMs = Infinity;
+      if (systemClock.monotonicMs() >= noteAtMs) {
+        output.note('Another command is opening the pool: waiting…');
+        noteAtMs = Infinity;
+      }
     } catch (error) {
       if (!isErrno(error, 'EBUSY') || systemClock.monotonicMs() > endMs) throw error;
-      if (endMs < Infinity) continue;
-      // The limit counts from the first refusal, because on a busy machine the start alone may take longer.
-      endMs = systemClock.monotonicMs() + REFUSED_LIMIT_MS;
-      output.note(`${asOperatingError(error).message}: waiting…`);
+      if (!wasRefused) {
+        // The limit counts from the first refusal, because on a busy machine the start alone may take longer.
+        endMs = systemClock.monotonicMs() + REFUSED_LIMIT_MS;
+        output.note(`${asOperatingError(error).message}: waiting…`);
+      }
     }
+    await systemClock.sleep(REFUSED_POLL_MS);
   }
 }
 

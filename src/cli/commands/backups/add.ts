@@ -1,6 +1,7 @@
 /** `ostraka backup add`: defines a backup, and creates its repository. */
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import type { Secret } from '../../../base/crypto/secret.js';
 import { refuse } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
 import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
@@ -29,10 +30,10 @@ const INTERVALS: Readonly<Record<string, string>> = {
 function parseEvery(text: string, option: string): number | undefined {
   const word = text.trim().toLowerCase();
   if (/^(never|off|none)$/.test(word)) return undefined;
-  return (
-    parseSeconds(Object.hasOwn(INTERVALS, word) ? (INTERVALS[word] ?? '') : text, option) ||
-    invalid(option, text, 'Give a duration such as 15m, 1h or 1d.')
-  );
+  const named = Object.hasOwn(INTERVALS, word) ? INTERVALS[word] : undefined;
+  const seconds = parseSeconds(named ?? text, option);
+  if (seconds === 0) invalid(option, text, 'Give a duration such as 15m, 1h or 1d.');
+  return seconds;
 }
 
 function parseParity(text: string, option: string): number {
@@ -46,14 +47,24 @@ const parseVerifyEvery = (text: string, option: string): number =>
 
 /** The daemon knows only a present mount. A later one would hide the backup. */
 async function refuseMountpoint(session: Session, address: string): Promise<void> {
-  const mountpoint = session.remote || !isDirectoryAddress(address) ? undefined : await lastMountpoint(session);
-  if (mountpoint && liesIn((await (await pathResolver())(address)).path, mountpoint)) {
+  if (session.remote || !isDirectoryAddress(address)) return;
+  const mountpoint = await lastMountpoint(session);
+  if (!mountpoint) return;
+  const physical = await pathResolver();
+  const { path } = await physical(address);
+  if (liesIn(path, mountpoint)) {
     refuse(
       'EINVAL',
       `the directory of the backup is inside the pool's mount point ${mountpoint}`,
       'Choose a directory on another disk.',
     );
   }
+}
+
+async function readNewBackupKey(session: Session, file: string | undefined): Promise<Secret> {
+  if (!isTyped(session, file)) return readKeyFile(session, file);
+  const { secret } = await readNewSecret(session, undefined, '--backup-key-file', { directories: [] });
+  return secret;
 }
 
 /** Returns the fields of the request that open the repository, or create it. */
@@ -70,34 +81,36 @@ async function repositoryFields(
   }
   const { header } = await client.request({ verb: 'backup-header', address, credentials });
   if (header !== null) {
-    if (unencrypted !== (header.slots.length === 0)) {
-      refuse(
-        'EINVAL',
-        `the backup at this address is ${unencrypted ? '' : 'not '}encrypted`,
-        unencrypted ? 'Give its key, or another prefix.' : 'Give --unencrypted, or another prefix.',
-      );
+    const isEncrypted = header.slots.length > 0;
+    if (isEncrypted && unencrypted) {
+      refuse('EINVAL', 'the backup at this address is encrypted', 'Give its key, or another prefix.');
+    }
+    if (!isEncrypted && !unencrypted) {
+      refuse('EINVAL', 'the backup at this address is not encrypted', 'Give --unencrypted, or another prefix.');
     }
     return { credentials, key: await unlock(session, header, file) };
   }
+
   const { newRepositoryKey } = await import('../../../copies/backup/repository/keys.js');
-  const typed = async () => (await readNewSecret(session, undefined, '--backup-key-file', { directories: [] })).secret;
-  const secret = unencrypted
-    ? 'unencrypted'
-    : isTyped(session, file)
-      ? await typed()
-      : await readKeyFile(session, file);
-  return { credentials, ...(await newRepositoryKey({ clock: systemClock, random: systemRandom }, secret)) };
+  const secret = unencrypted ? 'unencrypted' : await readNewBackupKey(session, file);
+  const created = await newRepositoryKey({ clock: systemClock, random: systemRandom }, secret);
+  return { credentials, ...created };
 }
 
 /** Each partition is a pool with files of its own. */
 async function warnOfPartitions({ folders, output, pool, remote }: Session): Promise<void> {
-  const cluster = remote ? undefined : (await readDefinition(folders, pool)).cluster?.name;
+  if (remote) return;
+  const definition = await readDefinition(folders, pool);
+  const cluster = definition.cluster?.name;
+  if (cluster === undefined) return;
+
   const isPartition = (name: string): boolean => name.replace(/\.\d+$/, '') === cluster || name === cluster;
-  const others =
-    cluster === undefined ? [] : (await definedPools(folders)).filter((name) => name !== pool && isPartition(name));
+  const pools = await definedPools(folders);
+  const others = pools.filter((name) => name !== pool && isPartition(name));
   if (others.length > 0) {
     output.warning(
-      `this backup covers one partition of the cluster. Each of these needs its own: ${others.join(', ')}. One backup with --all covers them all.`,
+      'this backup covers one partition of the cluster. ' +
+        `Each of these needs its own: ${others.join(', ')}. One backup with --all covers them all.`,
     );
   }
 }
@@ -211,7 +224,8 @@ first point of each, and the newest.`,
   }
   output.line();
   // A daemon of an earlier release gives no facts for the sheet.
-  output.result({ pool, ...report, warnings, recovery_sheet: recovery && printSheet(session, name, recovery) });
+  const sheet = recovery === undefined ? undefined : printSheet(session, name, recovery);
+  output.result({ pool, ...report, warnings, recovery_sheet: sheet });
   output.warnings(warnings);
   warnOfReplacedKey(session, key, recovery?.key_fingerprint ?? null);
   await warnOfKeyFile(session, file, address);

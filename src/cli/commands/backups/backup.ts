@@ -44,9 +44,10 @@ is 10 if the copy lacks files, which the command names.`,
     expired_points: expired,
     repaired_objects: repaired = 0,
   } = result;
+  const extent = isFull ? 'a full copy' : 'only the changes';
   const details = present(
     `sent ${formatBytes(sent)}`,
-    resumed ? 'continuing an interrupted transfer' : isFull ? 'a full copy' : 'only the changes',
+    resumed ? 'continuing an interrupted transfer' : extent,
     expired > 0 && `${plural(expired, 'older point')} expired`,
     repaired > 0 && `${plural(repaired, 'object')} repaired`,
   );
@@ -58,6 +59,7 @@ is 10 if the copy lacks files, which the command names.`,
     `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}".`,
   );
   output.result({ pool, name, ...result });
+  // `runInPartitions` repeats the run if the partitions had different bucket maps.
   return result.bucket_map;
 });
 
@@ -87,12 +89,8 @@ restore. The status then shows that, and the next run sends the data again.`,
     repaired_objects: repaired = 0,
     notes = [],
   } = must(checked, 'it has checked');
-  const verdict =
-    problems.length > 0
-      ? `has ${plural(problems.length, 'problem')}`
-      : quick
-        ? 'has all its objects, whose data was not read'
-        : 'restores';
+  const success = quick ? 'has all its objects, whose data was not read' : 'restores';
+  const verdict = problems.length > 0 ? `has ${plural(problems.length, 'problem')}` : success;
   output.warnings(notes);
   output.lines(problems);
   for (const { point, incomplete } of damaged) {

@@ -33,14 +33,16 @@ backup at another address.`,
   output.line(`The new key opens all points of backup "${name}". Replace its recovery sheet.`);
   if (oldKeyOpens) {
     output.warning(
-      'the old key still opens the backup, because the store does not let its header be deleted. A run deletes it once Object Lock and the credentials allow that.',
+      'the old key still opens the backup, because the store does not let its header be deleted. ' +
+        'A run deletes it once Object Lock and the credentials allow that.',
     );
   }
   output.lines([
     'Anyone who has the old key and an old copy of the header can still read all points, also later ones.',
     '',
   ]);
-  output.result({ pool, name, old_key_opens: oldKeyOpens, recovery_sheet: printSheet(session, name, recovery) });
+  const sheet = printSheet(session, name, recovery);
+  output.result({ pool, name, old_key_opens: oldKeyOpens, recovery_sheet: sheet });
   await warnOfKeyFile(session, file, recovery.address);
 });
 
@@ -59,7 +61,8 @@ fingerprint with that on the recovery sheet.`,
   const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
   const { header, ...found } = await findRepository(options);
   const key = await unlock(session, header, file);
-  const fingerprint = slotFingerprint(key.slot ?? refuse('EINVAL', 'the backup at this address is not encrypted'));
+  if (key.slot === undefined) refuse('EINVAL', 'the backup at this address is not encrypted');
+  const fingerprint = slotFingerprint(key.slot);
   const current = await readCurrentSlot({ ...options, ...found }, key);
   const currentFingerprint = current === undefined ? null : slotFingerprint(current);
   session.output.line(`The key opens the backup. Its fingerprint is ${fingerprint}.`);

@@ -22,7 +22,9 @@ function stateOf(backup: BackupReport): string {
   }
   if (damage) return 'damaged';
   if (isAtRisk(backup)) return 'at risk';
-  return failure !== null ? 'failed' : overdue ? 'overdue' : good === null ? 'new' : 'ok';
+  if (failure !== null) return 'failed';
+  if (overdue) return 'overdue';
+  return good === null ? 'new' : 'ok';
 }
 
 function backupRow(backup: BackupReport): Cell[] {
@@ -80,13 +82,15 @@ async function pointsAt(session: Session, address: string, file: string | undefi
     refuseKey(file);
     return withDestination({ address }, options, (destination) => destination.points());
   }
+
   const credentials = ownCredentials(session, address);
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const found = await findRepository({ ...options, address, credentials });
   const key = await unlock(session, found.header, file);
   if (found.address !== address) {
     session.output.note(
-      'This is the backup of a cluster, and these are the points of partition 0. For another, add /partition-N to the path of the address.',
+      'This is the backup of a cluster, and these are the points of partition 0. ' +
+        'For another, add /partition-N to the path of the address.',
     );
   }
   return withDestination({ address: found.address, credentials, key }, options, async (destination) => {
@@ -118,13 +122,11 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   const { output, pool } = session;
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
   if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
-  const points =
-    from !== undefined
-      ? await pointsAt(session, from, file)
-      : name === undefined
-        ? undefined
-        : await pointsOf(session, name);
-  if (points === undefined) return printCopies(session, await session.ask({ verb: 'backup-list' }));
+  let points: PointReport[];
+  if (from !== undefined) points = await pointsAt(session, from, file);
+  else if (name !== undefined) points = await pointsOf(session, name);
+  else return printCopies(session, await session.ask({ verb: 'backup-list' }));
+
   const row = ({ point, at, files, bytes, added_bytes: added, pool: source, damaged }: PointReport): Cell[] => [
     point,
     formatTime(at),

@@ -31,17 +31,25 @@ function parseLimit(text: string, option: string): number | undefined {
 
 async function mountpointOf(session: Session, client: Client): Promise<string | undefined> {
   if (session.remote) return undefined;
-  return (await lastMountpoint(session)) ?? (await requestStatus(client)).mountpoint ?? undefined;
+  const last = await lastMountpoint(session);
+  if (last !== undefined) return last;
+  const { mountpoint } = await requestStatus(client);
+  return mountpoint ?? undefined;
 }
 
 /** Returns the path from the pool's root of something that exists. The text may also lead into the mount. */
 export async function existingPath(session: Session, client: Client, text = '/'): Promise<string> {
-  return text === '/' ? text : `/${(await inPool(text, await mountpointOf(session, client))).names.join('/')}`;
+  if (text === '/') return text;
+  const mountpoint = await mountpointOf(session, client);
+  const { names } = await inPool(text, mountpoint);
+  return `/${names.join('/')}`;
 }
 
 /** Works like `existingPath`, for a directory that may have to be made. */
 export async function newPath(session: Session, client: Client, text: string): Promise<string> {
-  return `/${(await targetNames(text, await mountpointOf(session, client), !session.remote)).join('/')}`;
+  const mountpoint = await mountpointOf(session, client);
+  const names = await targetNames(text, mountpoint, !session.remote);
+  return `/${names.join('/')}`;
 }
 
 /**
@@ -54,15 +62,9 @@ export function ownCredentials({ remote }: Session, address: string): StoreCrede
     AWS_SECRET_ACCESS_KEY: secretAccessKey,
     AWS_SESSION_TOKEN: sessionToken,
   } = process.env;
-  if (
-    remote ||
-    !address.startsWith('s3://') ||
-    !accessKeyId ||
-    !secretAccessKey ||
-    parseStoreAddress(address).profile !== undefined
-  ) {
-    return undefined;
-  }
+  if (remote || !address.startsWith('s3://')) return undefined;
+  if (!accessKeyId || !secretAccessKey) return undefined;
+  if (parseStoreAddress(address).profile !== undefined) return undefined;
   return { accessKeyId, secretAccessKey, sessionToken: sessionToken || undefined };
 }
 

@@ -10,7 +10,9 @@ import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 function parseAt(text: string): number | undefined {
   if (/^\s*(latest|newest|last)\s*$/i.test(text)) return undefined;
-  return Math.max(0, Math.floor(parsePast(/^\s*yesterday\s*$/i.test(text) ? '1d' : text, nowMs()) / 1000));
+  const moment = /^\s*yesterday\s*$/i.test(text) ? '1d' : text;
+  const seconds = Math.floor(parsePast(moment, nowMs()) / 1000);
+  return Math.max(0, seconds);
 }
 
 export const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
@@ -51,44 +53,45 @@ which opens them to no new user and can be deleted again.`,
     'photos --from vault --into old --at "2 days ago"',
     'photos --from vault --into old --path 2024/a.jpg',
   ],
-}).action(
-  async (
-    session,
-    { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact, ...given },
-  ) => {
-    const { output, pool } = session;
-    const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
-    if (address !== undefined && isSshAddress(address)) refuseKey(file);
-    const { received } = await session.open(async (client) => {
-      const request = {
-        verb: 'backup-restore',
-        into: await newPath(session, client, given.into),
-        path,
-        at,
-        point,
-        source,
-        limit,
-        accounts,
-        exact,
-      } as const;
-      if (address === undefined || isSshAddress(address)) {
-        await client.request({ ...request, ...(address ? { address } : { name: from }) });
-      } else {
-        const credentials = ownCredentials(session, address);
-        const { header } = await client.request({ verb: 'backup-header', address, credentials });
-        await client.request({ ...request, address, credentials, key: await unlock(session, header, file) });
-      }
-      return outcomeOf(client, progressBar(output));
-    });
-    const result = must(received, 'it has restored');
-    output.warnings(result.notes);
-    const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
-    output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);
-    reportIncomplete(
-      output,
-      result.incomplete,
-      'All other files are restored. A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. An earlier point or another backup may have it. Until you repair or delete them, the backups of this pool lack them too.',
-    );
-    output.result({ pool, ...result });
-  },
-);
+}).action(async (session, given) => {
+  const { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact } = given;
+  const { output, pool } = session;
+  const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
+  if (address !== undefined && isSshAddress(address)) refuseKey(file);
+  const { received } = await session.open(async (client) => {
+    const request = {
+      verb: 'backup-restore',
+      into: await newPath(session, client, given.into),
+      path,
+      at,
+      point,
+      source,
+      limit,
+      accounts,
+      exact,
+    } as const;
+    if (address === undefined) {
+      await client.request({ ...request, name: from });
+    } else if (isSshAddress(address)) {
+      await client.request({ ...request, address });
+    } else {
+      const credentials = ownCredentials(session, address);
+      const { header } = await client.request({ verb: 'backup-header', address, credentials });
+      await client.request({ ...request, address, credentials, key: await unlock(session, header, file) });
+    }
+    return outcomeOf(client, progressBar(output));
+  });
+  const result = must(received, 'it has restored');
+  output.warnings(result.notes);
+  const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
+  output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);
+  reportIncomplete(
+    output,
+    result.incomplete,
+    'All other files are restored. ' +
+      'A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. ' +
+      'An earlier point or another backup may have it. ' +
+      'Until you repair or delete them, the backups of this pool lack them too.',
+  );
+  output.result({ pool, ...result });
+});

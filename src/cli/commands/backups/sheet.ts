@@ -18,5 +18,6 @@ restore the backup on a new machine.`,
   examples: ['photos cloud'],
 }).action(async (session, { backup: name }) => {
   const recovery = await session.send({ verb: 'backup-sheet', name });
-  session.output.result({ pool: session.pool, name, recovery_sheet: printSheet(session, name, recovery) });
+  const printed = printSheet(session, name, recovery);
+  session.output.result({ pool: session.pool, name, recovery_sheet: printed });
 });

@@ -114,6 +114,7 @@ truncated, altered, out of order or from another tree.`,
       output.line(resume ?? refuse('ENOENT', `${into} has no interrupted transfer`));
       return output.result({ pool, into, token: resume });
     }
+
     const input = fstatSync(0);
     await client.request({ verb: 'receive', into, force, accounts, bytes: input.isFile() ? input.size : undefined });
     const { received } = await exchange(client, { from: process.stdin }, progressBar(output)).catch(
@@ -157,12 +158,9 @@ Example:
   const isConfined = into !== undefined || requested !== undefined;
   const work = async (client: Client): Promise<void> => {
     // What a key reaches must not depend on the directory in which sshd starts the command.
-    const confinedTo =
-      into?.startsWith('/') === true
-        ? await existingPath(session, client, into)
-        : isConfined
-          ? (into ?? '/')
-          : undefined;
+    let confinedTo: string | undefined;
+    if (into?.startsWith('/') === true) confinedTo = await existingPath(session, client, into);
+    else if (isConfined) confinedTo = into ?? '/';
     await client.request({
       verb: 'backup-serve',
       pool: session.pool,

@@ -54,7 +54,9 @@ export async function outcomeOf(client: Client, show?: Show): Promise<Outcome> {
 }
 
 export function incompleteLines({ count, paths }: Incomplete): string[] {
-  return [...paths, ...(count > paths.length ? [`and ${count - paths.length} more`] : [])].map((line) => `  ${line}`);
+  const lines = paths.map((path) => `  ${path}`);
+  if (count > paths.length) lines.push(`  and ${count - paths.length} more`);
+  return lines;
 }
 
 /** Names the files that a transfer has not carried whole, and sets the exit code. */
@@ -94,17 +96,17 @@ export async function exchange(
     });
   }
   try {
-    for (let hasRoom = true, written: Promise<unknown> = Promise.resolve(); ;) {
+    let hasRoom = true;
+    let written: Promise<unknown> = Promise.resolve();
+    for (;;) {
       const pieces: Buffer[] = hasRoom ? input.take(CONTROL_LINE_BYTES_MAX) : [];
       const data = pieces.length > 0 ? pieces : undefined;
       const answer = await client.request({ verb: 'stream-exchange', data, ends: input.isDone, waits: input.isDone });
       // The next piece is fetched while this one is written.
       const failure = await written;
       if (failure instanceof OperatingError) {
-        throw new OperatingError(
-          failure.code,
-          `the stream cannot be written: ${failure.code === 'EPIPE' ? 'its reader has exited' : failure.message}`,
-        );
+        const cause = failure.code === 'EPIPE' ? 'its reader has exited' : failure.message;
+        throw new OperatingError(failure.code, `the stream cannot be written: ${cause}`);
       }
       if (answer.ended && answer.data === undefined) break;
       if (answer.data !== undefined && to !== undefined) {

@@ -19,33 +19,34 @@ export async function warnOfKeyFile(
   file: string | undefined,
   address: string,
 ): Promise<void> {
-  if (
-    remote ||
-    file === undefined ||
-    file === STANDARD_INPUT ||
-    (await stat(file).catch(ignoreFailure))?.isFile() !== true
-  ) {
-    return;
-  }
+  if (remote || file === undefined || file === STANDARD_INPUT) return;
+  const found = await stat(file).catch(ignoreFailure);
+  if (found?.isFile() !== true) return;
+
   const resolver = await pathResolver();
   const mounts = await mountTable();
   const { path } = await resolver(file);
   const device = mountOf(mounts, path)?.device;
   const holdsKey = async (place: string): Promise<boolean> => {
     if (!isDirectoryAddress(place)) return false;
-    const real = (await resolver(place)).path;
-    return liesIn(path, real) || (device !== mountOf(mounts, '/')?.device && device === mountOf(mounts, real)?.device);
+    const { path: real } = await resolver(place);
+    if (liesIn(path, real)) return true;
+    const isOnSystemDisk = device === mountOf(mounts, '/')?.device;
+    return !isOnSystemDisk && device === mountOf(mounts, real)?.device;
   };
   const { directories, mountpoint } = placesOf(await readDefinition(folders, pool));
   const mounted = mounts.filter((each) => each.mountpoint === mountpoint).map((each) => each.mountpoint);
-  if ((await Promise.all([...mounted, ...directories].map(holdsKey))).includes(true)) {
+  const heldByPool = await Promise.all([...mounted, ...directories].map(holdsKey));
+  if (heldByPool.includes(true)) {
     output.warning(
-      'the key file is inside the pool or on one of its disks, and would be lost with it. Keep a copy away from this machine.',
+      'the key file is inside the pool or on one of its disks, and would be lost with it. ' +
+        'Keep a copy away from this machine.',
     );
   }
   if (await holdsKey(address)) {
     output.warning(
-      "the key file is on the backup's own disk, so anyone who has that disk can read the backup. Keep the key elsewhere.",
+      "the key file is on the backup's own disk, so anyone who has that disk can read the backup. " +
+        'Keep the key elsewhere.',
     );
   }
 }
@@ -53,7 +54,8 @@ export async function warnOfKeyFile(
 export function warnOfReplacedKey({ output }: Session, key: RepositoryKey | undefined, current: string | null): void {
   if (key?.slot !== undefined && current !== null && slotFingerprint(key.slot) !== current) {
     output.warning(
-      `this key was replaced by the one with the fingerprint ${current}, and may stop working. If you lack that one, run "ostraka backup change-key".`,
+      `this key was replaced by the one with the fingerprint ${current}, and may stop working. ` +
+        'If you lack that one, run "ostraka backup change-key".',
     );
   }
 }
@@ -78,10 +80,11 @@ export async function warnOfService(
   { variables }: Recovery,
 ): Promise<void> {
   if (remote || variables.length === 0) return;
-  const unit = join(
-    unitFolder(undefined),
-    unitNames((await readDefinition(folders, pool)).cluster?.name ?? pool).service,
-  );
-  const dropIns = (await readdir(`${unit}.d`).catch(orElse([]))).map((name) => join(`${unit}.d`, name));
-  output.warnings(serviceWarnings(variables, (await Promise.all([unit, ...dropIns].map(readText))).join('')));
+  const { cluster } = await readDefinition(folders, pool);
+  const { service } = unitNames(cluster?.name ?? pool);
+  const unit = join(unitFolder(undefined), service);
+  const dropInNames = await readdir(`${unit}.d`).catch(orElse([]));
+  const dropIns = dropInNames.map((name) => join(`${unit}.d`, name));
+  const texts = await Promise.all([unit, ...dropIns].map(readText));
+  output.warnings(serviceWarnings(variables, texts.join('')));
 }

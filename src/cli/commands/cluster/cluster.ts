@@ -28,7 +28,7 @@ import { parseStoreDisks, checkZone } from '../../../pool/members/store-disks.js
 import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
 import { firstSecrets, printRecoveryKey, REMEMBER_HELP, pathToRemember } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
@@ -105,8 +105,9 @@ Example:
   if (!given.encrypt && given.keyFile !== undefined) {
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   }
+
   const recoveryKey = newRecoveryKey(systemRandom);
-  const secrets = given.encrypt && (() => firstSecrets(context, recoveryKey, []));
+  const secrets = given.encrypt ? () => firstSecrets(context, recoveryKey, []) : undefined;
   const { createCluster } = await import('../../../cluster/node/membership.js');
   const progress = (done: number): void =>
     output.progress('Creating', { fraction: done / partitions, details: [`${done} of ${partitions} partitions`] });
@@ -117,9 +118,11 @@ Example:
   const notes = [describeZoneLoss(code, zones)];
   output.warnings(warnings);
   output.line(
-    `Cluster "${name}" is ready: ${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
+    `Cluster "${name}" is ready: ` +
+      `${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
   );
   for (const note of notes) output.paragraph(note);
+
   const keyFile =
     given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
   output.line(`On each machine, run: ostraka cluster join ${name} ${formatEtcdOptions(etcd)}${keyFile}`);
@@ -132,7 +135,7 @@ Example:
     stores,
     warnings,
     notes,
-    ...(secrets && { recovery_key: recoveryKey }),
+    recovery_key: given.encrypt ? recoveryKey : undefined,
   });
 });
 
@@ -186,6 +189,7 @@ Example:
     if ((given.disk ?? given.diskCode ?? given.replace) !== undefined) {
       usage('--disk, --disk-code and --replace need --invite-file');
     }
+
     const etcd = must(existing, '--etcd is given');
     const earlier = await findDefinition(folders, name);
     const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
@@ -200,14 +204,17 @@ Example:
     const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
     await checkCertificate(listening);
     const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
-    const keyFile = given.rememberKeyFile && (await pathToRemember(context.keyFile));
+    const keyFile = given.rememberKeyFile ? await pathToRemember(context.keyFile) : undefined;
+
     const { joinCluster } = await import('../../../cluster/node/membership.js');
     const advertised = await withEtcd({ name, etcd }, async (kv) => {
       const own = earlier?.cluster?.node;
-      const known = own && (await readRegistry(kv)).nodes.get(own.name);
+      const registry = own === undefined ? undefined : await readRegistry(kv);
+      const known = own === undefined ? undefined : registry?.nodes.get(own.name);
       const { host, port } = advertise ?? known ?? { host: await addressTowards(etcd.endpoints), port: PEER_PORT };
-      const listen = peerListen ??
-        (advertise === undefined && known !== undefined ? own?.listen : undefined) ?? { host, port };
+      const keepsAddress = advertise === undefined && known !== undefined;
+      const earlierListen = keepsAddress ? own?.listen : undefined;
+      const listen = peerListen ?? earlierListen ?? { host, port };
       await joinCluster(folders, kv, {
         cluster: name,
         etcd,
@@ -219,11 +226,12 @@ Example:
       });
       return { host, port };
     });
-    const definition = await changeDefinition(folders, name, (before) => ({
-      ...before,
-      s3: keepsS3 ? before.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false },
-      ...(keyFile !== undefined && before.encryption !== undefined && { encryption: { keyFile } }),
-    }));
+    const definition = await changeDefinition(folders, name, (before) => {
+      const s3 = keepsS3 ? before.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false };
+      if (keyFile === undefined || before.encryption === undefined) return { ...before, s3 };
+      return { ...before, s3, encryption: { keyFile } };
+    });
+
     const warnings = etcdWarnings(etcd);
     if (!keepsS3 && isExposed(listening)) {
       warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
@@ -231,7 +239,7 @@ Example:
     output.warnings(warnings);
     output.line(`This machine has joined cluster "${name}" as node "${node}", at ${formatListen(advertised)}.`);
     const keys = start ? await unlockPool(context, definition) : undefined;
-    await beginAction(context, name, 'cluster-join', { node, ...advertised })('ok');
+    await recordSuccess(context, name, 'cluster-join', { node, ...advertised });
     const launch = {
       folders,
       pool: name,
@@ -240,8 +248,9 @@ Example:
       mountOptions: '',
       keys,
       foreground: false,
+      progress: (text: string) => output.note(text),
     };
-    const launched = start ? await launchDaemon({ ...launch, progress: (text) => output.note(text) }) : undefined;
+    const launched = start ? await launchDaemon(launch) : undefined;
     if (launched === undefined) {
       output.line(`Start the node with: ostraka serve ${name}`);
     } else {
@@ -273,7 +282,7 @@ chosen node then leads the partition whenever it is running, until --auto.`,
     const partition = partitionOf(registry, target, given.partition);
     if (to !== undefined) checkRunning(registry, to);
     await preferNode(kv, partition, to);
-    await beginAction(context, target.name, 'cluster-move', { partition, node: to })('ok');
+    await recordSuccess(context, target.name, 'cluster-move', { partition, node: to });
     if (to !== undefined) await awaitLeader(output, kv, partition, to);
     output.line(
       auto ? `The cluster chooses the leader of partition ${partition}.` : `Node "${to}" leads partition ${partition}.`,
@@ -290,15 +299,15 @@ chosen node then leads the partition whenever it is running, until --auto.`,
 /** @throws OperatingError EINVAL */
 function partitionOf({ config }: Registry, { own }: FoundCluster, text: string | undefined): number {
   const { partitions } = config;
-  if (text === undefined && (partitions === 1 || (own?.partition ?? 0) > 0)) return own?.partition ?? 0;
-  if (text !== undefined && /^\d+$/.test(text) && Number(text) < partitions) return Number(text);
-  throw new OperatingError(
-    'EINVAL',
-    text === undefined ? 'the cluster has several partitions' : `the cluster has no partition "${text}"`,
-    {
-      hint: `Give --partition with a number from 0 to ${partitions - 1}.`,
-    },
-  );
+  const hint = `Give --partition with a number from 0 to ${partitions - 1}.`;
+  if (text === undefined) {
+    // The pool's name selects a partition if it has the form NAME.N.
+    const named = own?.partition ?? 0;
+    if (partitions === 1 || named > 0) return named;
+    refuse('EINVAL', 'the cluster has several partitions', hint);
+  }
+  if (/^\d+$/.test(text) && Number(text) < partitions) return Number(text);
+  return refuse('EINVAL', `the cluster has no partition "${text}"`, hint);
 }
 
 function checkRunning(registry: Registry, node: string): void {
@@ -309,11 +318,8 @@ function checkRunning(registry: Registry, node: string): void {
 }
 
 async function awaitLeader(output: Output, kv: KeyValueStore, partition: number, node: string): Promise<void> {
-  for (
-    const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
-    systemClock.monotonicMs() < endMs;
-    await systemClock.sleep(POLL_MS)
-  ) {
+  const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
+  while (systemClock.monotonicMs() < endMs) {
     const registry = await readRegistry(kv);
     const leader = registry.leaders.get(partition);
     if (leader?.node === node && leader.pid !== null) return;
@@ -322,13 +328,9 @@ async function awaitLeader(output: Output, kv: KeyValueStore, partition: number,
       refuse('ECANCELED', 'another command has moved the partition meanwhile');
     }
     const isCurrent = isUpToDate(registry, node, partition);
-    const state =
-      leader?.node === node
-        ? 'the new leader is starting'
-        : isCurrent
-          ? 'the old leader is finishing'
-          : 'the node is catching up';
-    output.progress('Moving', { state });
+    const waitingFor = isCurrent ? 'the old leader is finishing' : 'the node is catching up';
+    output.progress('Moving', { state: leader?.node === node ? 'the new leader is starting' : waitingFor });
+    await systemClock.sleep(POLL_MS);
   }
   throw new OperatingError('ETIMEDOUT', `node "${node}" has not taken over partition ${partition} yet`, {
     hint: "It takes over as soon as it can. The node's log shows what delays it.",
@@ -352,7 +354,8 @@ A host of a cluster that "cluster create" has made goes with "cluster retire".
 This command then makes it forget the cluster.`,
   examples: ['big', 'big --node h3'],
 }).action(async ({ context, folders, output, pool }, given) => {
-  const host = await findHost(folders, (await findDefinition(folders, pool))?.cluster?.name ?? pool);
+  const definition = await findDefinition(folders, pool);
+  const host = await findHost(folders, definition?.cluster?.name ?? pool);
   if (host !== undefined) return forget(context, host, given);
   const target = await findCluster(folders, pool, given);
   const node =
@@ -373,19 +376,25 @@ async function forget(
 ): Promise<void> {
   const { folders, output } = context;
   const { cluster, name, id } = host;
-  const isRemoved = (await knownHosts(host))?.hosts.some((each) => each.id === id && each.state === 'removed') === true;
-  if ((given.node ?? name) !== name || !(isRemoved || given.force)) {
+  const known = await knownHosts(host);
+  const isRemoved = known?.hosts.some((each) => each.id === id && each.state === 'removed') === true;
+  const leaving = given.node ?? name;
+  const mayForget = leaving === name && (isRemoved || given.force === true);
+  if (!mayForget) {
     refuse(
       'EBUSY',
-      `"${given.node ?? name}" cannot leave as a mere node`,
-      `On another host, run: ostraka cluster retire ${cluster} --host ${given.node ?? name}`,
+      `"${leaving}" cannot leave as a mere node`,
+      `On another host, run: ostraka cluster retire ${cluster} --host ${leaving}`,
     );
   }
   if ((await findDefinition(folders, cluster)) !== undefined) await refuseNodeMounts(folders, cluster);
   await stopHost(host, true);
-  await beginAction(context, cluster, 'cluster-leave', { node: name })('ok');
-  await (await import('../../../cluster/node/membership.js')).forgetCluster(folders, cluster, !isRemoved);
-  await (await import('../../../cluster/hosts/set-up.js')).forgetHost(host);
+  await recordSuccess(context, cluster, 'cluster-leave', { node: name });
+  const { forgetCluster } = await import('../../../cluster/node/membership.js');
+  await forgetCluster(folders, cluster, !isRemoved);
+  const { forgetHost } = await import('../../../cluster/hosts/set-up.js');
+  await forgetHost(host);
+
   if (!isRemoved) {
     output.warning('the other hosts may still count on this one. Unless it was retired, replace it as a dead host.');
   }
@@ -401,7 +410,7 @@ async function removeOther(context: Context, target: FoundCluster, node: string)
     checkNode(registry, node);
     await removeNode(kv, registry, node, systemRandom);
   });
-  await beginAction(context, target.name, 'cluster-leave', { node })('ok');
+  await recordSuccess(context, target.name, 'cluster-leave', { node });
 }
 
 async function removeSelf(context: Context, target: FoundCluster, force: boolean): Promise<void> {
@@ -422,10 +431,9 @@ async function removeSelf(context: Context, target: FoundCluster, force: boolean
     output.warning(`etcd may still list this node: ${message}`);
     await stopNode(context, target.name);
   }
-  await beginAction(context, target.name, 'cluster-leave', { node: node.name })('ok');
-  await (
-    await import('../../../cluster/node/membership.js')
-  ).forgetCluster(folders, target.name, whyKept !== undefined);
+  await recordSuccess(context, target.name, 'cluster-leave', { node: node.name });
+  const { forgetCluster } = await import('../../../cluster/node/membership.js');
+  await forgetCluster(folders, target.name, whyKept !== undefined);
   if (whyKept !== undefined) {
     output.warning(`this machine's replicas stay in ${folders.state}, because ${whyKept}. Delete them later.`);
   }
@@ -441,27 +449,26 @@ async function awaitSuccessors(
   before: Registry,
   node: string,
 ): Promise<string | undefined> {
-  for (
-    const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
-    systemClock.monotonicMs() < endMs;
-    await systemClock.sleep(POLL_MS)
-  ) {
+  const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
+  while (systemClock.monotonicMs() < endMs) {
     const now = await readRegistry(kv);
     if (now.rollback !== undefined) return 'the cluster is halted, and its recovery may need them';
     // A command that is repeated no longer knows which holders are new.
     const isNew = (name: string, partition: number): boolean =>
       !before.nodes.has(node) || !holdersOf(before, partition).includes(name);
-    const waiting = partitionsOf(now.config).filter(
-      (partition) =>
-        (now.placement.holders[partition]?.includes(node) === true &&
-          !now.nodes.has(node) &&
-          placingNode(now) !== undefined) ||
-        holdersOf(now, partition).some(
-          (name) => isNew(name, partition) && now.alive.has(name) && !isUpToDate(now, name, partition),
-        ),
-    );
+    const awaitsPlacement = (partition: number): boolean => {
+      const isStillHolder = now.placement.holders[partition]?.includes(node) === true;
+      return isStillHolder && !now.nodes.has(node) && placingNode(now) !== undefined;
+    };
+    const isLoading = (partition: number): boolean => {
+      const successors = holdersOf(now, partition).filter((name) => isNew(name, partition) && now.alive.has(name));
+      return successors.some((name) => !isUpToDate(now, name, partition));
+    };
+
+    const waiting = partitionsOf(now.config).filter((partition) => awaitsPlacement(partition) || isLoading(partition));
     if (waiting.length === 0) return undefined;
     output.progress('Leaving', { state: `other nodes are loading ${plural(waiting.length, 'partition')}` });
+    await systemClock.sleep(POLL_MS);
   }
   return 'their successors have not caught up yet';
 }

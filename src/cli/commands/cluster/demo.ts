@@ -70,17 +70,15 @@ class DemoHost {
       (name) => `export OSTRAKA_${name.toUpperCase()}_DIR=${shellWord(join(this.folder, name))}\n`,
     );
     await mkdir(join(this.folder, 'disk'), { recursive: true, mode: 0o700 });
-    await writeFile(
-      this.command,
-      `#!/bin/sh\n${exports.join('')}exec ${ownCommand().map(shellWord).join(' ')} "$@"\n`,
-      { mode: 0o700 },
-    );
+    const ostraka = ownCommand().map(shellWord).join(' ');
+    await writeFile(this.command, `#!/bin/sh\n${exports.join('')}exec ${ostraka} "$@"\n`, { mode: 0o700 });
   }
 
   /** Runs a command, and returns its JSON output. @throws OperatingError with the command's message */
   async run<Result>(...words: readonly string[]): Promise<Result> {
     try {
-      return JSON.parse((await promisify(execFile)('sh', [this.command, ...words, '--json'])).stdout) as Result;
+      const { stdout } = await promisify(execFile)('sh', [this.command, ...words, '--json']);
+      return JSON.parse(stdout) as Result;
     } catch (thrown) {
       crashOnBug(thrown);
       const { stderr = '' } = thrown as { stderr?: string };
@@ -142,7 +140,8 @@ export const clusterDemo = command(
 /** The cluster records the addresses of its stores, so later runs keep the ports of the first. */
 async function prepare(root: string, wantedPort: number): Promise<Hosts> {
   const file = join(root, 'port');
-  const port = Number((await readFile(file, 'utf8').catch(ignoreFailure)) ?? wantedPort);
+  const storedPort = await readFile(file, 'utf8').catch(ignoreFailure);
+  const port = Number(storedPort ?? wantedPort);
   if (!(port > 0 && port + PORT_SPAN <= PORT_MAX)) refuse('EINVAL', `--port must be from 1 to ${PORT_MAX - PORT_SPAN}`);
   const hosts = [new DemoHost(root, 1, port), new DemoHost(root, 2, port), new DemoHost(root, 3, port)] as const;
   if (await exists(join(hosts[0].folder, 'node'))) {
@@ -213,11 +212,13 @@ async function start(output: Output, root: string, hosts: Hosts, interrupted: Ab
   for (const { user, access_key: id } of await first.run<KeyReport[]>('key', 'list', DEMO_CLUSTER)) {
     if (user === DEMO) await first.run('key', 'delete', DEMO_CLUSTER, id);
   }
+
   const key = await first.run<NewKeyReport>('key', 'create', DEMO_CLUSTER, DEMO, '--admin');
   const buckets = await first.run<{ bucket: string }[]>('bucket', 'list', DEMO_CLUSTER);
   if (!buckets.some(({ bucket }) => bucket === DEMO)) await first.run('bucket', 'create', DEMO_CLUSTER, DEMO);
   await onAll(hosts, (host) => host.run('console', 'enable', DEMO_CLUSTER, '--listen', host.address('console')));
-  return { key, link: (await first.run<LoginReport>('console', 'login', DEMO_CLUSTER)).url };
+  const login = await first.run<LoginReport>('console', 'login', DEMO_CLUSTER);
+  return { key, link: login.url };
 }
 
 function print(output: Output, hosts: Hosts, { key, link }: Started): void {

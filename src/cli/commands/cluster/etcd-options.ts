@@ -23,7 +23,8 @@ const DETAILS = {
   '--etcd-key <FILE>': "that certificate's private key",
   '--etcd-user <USER>': 'a user of etcd',
   '--etcd-password-file <FILE>': "the file that holds this user's password",
-  '--etcd-timeout <DURATION>': `the time limit of a request to etcd, for a slow link (default: ${ETCD_TIMEOUT_SECONDS.usual}s)`,
+  '--etcd-timeout <DURATION>':
+    'the time limit of a request to etcd, for a slow link (default: ' + `${ETCD_TIMEOUT_SECONDS.usual}s)`,
 } as const;
 const URLS = { about: "the client URLs of etcd's members", collect, local: true } as const;
 
@@ -72,6 +73,7 @@ export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
   if ((etcdUser === undefined) !== (etcdPasswordFile === undefined)) {
     refuse('EINVAL', '--etcd-user and --etcd-password-file must be given together');
   }
+
   const usesTls = (etcdCa ?? etcdCert) !== undefined;
   const urls = etcd.map((text) =>
     parseServerUrl(text, '--etcd', { scheme: usesTls ? 'https' : 'http', port: ETCD_PORT }),
@@ -81,14 +83,19 @@ export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
     refuse('EINVAL', schemes.size === 0 ? '--etcd names no URL' : 'the URLs for --etcd mix http and https');
   }
   if (usesTls && schemes.has('http:')) refuse('EINVAL', 'certificates for etcd need URLs that begin with https://');
-  return {
-    endpoints: [...new Set(urls.map(({ origin }) => origin))],
-    ...(etcdCa !== undefined && { caFile: resolve(etcdCa) }),
-    ...(etcdCert !== undefined && etcdKey !== undefined && { certFile: resolve(etcdCert), keyFile: resolve(etcdKey) }),
-    ...(etcdUser !== undefined &&
-      etcdPasswordFile !== undefined && { user: etcdUser, passwordFile: resolve(etcdPasswordFile) }),
-    ...(etcdTimeout !== undefined && { timeoutSeconds: timeoutSecondsOf(etcdTimeout) }),
-  };
+
+  const settings: EtcdSettings = { endpoints: [...new Set(urls.map(({ origin }) => origin))] };
+  if (etcdCa !== undefined) settings.caFile = resolve(etcdCa);
+  if (etcdCert !== undefined && etcdKey !== undefined) {
+    settings.certFile = resolve(etcdCert);
+    settings.keyFile = resolve(etcdKey);
+  }
+  if (etcdUser !== undefined && etcdPasswordFile !== undefined) {
+    settings.user = etcdUser;
+    settings.passwordFile = resolve(etcdPasswordFile);
+  }
+  if (etcdTimeout !== undefined) settings.timeoutSeconds = timeoutSecondsOf(etcdTimeout);
+  return settings;
 }
 
 /**
@@ -123,17 +130,17 @@ export function formatEtcdOptions({
   timeoutSeconds,
 }: EtcdSettings): string {
   const values = {
-    '': endpoints.join(','),
-    '-ca': caFile,
-    '-cert': certFile,
-    '-key': keyFile,
-    '-user': user,
-    '-password-file': passwordFile,
-    '-timeout': timeoutSeconds === undefined ? undefined : `${timeoutSeconds}s`,
+    '--etcd': endpoints.join(','),
+    '--etcd-ca': caFile,
+    '--etcd-cert': certFile,
+    '--etcd-key': keyFile,
+    '--etcd-user': user,
+    '--etcd-password-file': passwordFile,
+    '--etcd-timeout': timeoutSeconds === undefined ? undefined : `${timeoutSeconds}s`,
   };
   const typed = (word: string): string => (/^[\w/:,.+-]+$/.test(word) ? word : shellWord(word));
   return Object.entries(values)
-    .flatMap(([suffix, value]) => (value === undefined ? [] : [`--etcd${suffix} ${typed(value)}`]))
+    .flatMap(([option, value]) => (value === undefined ? [] : [`${option} ${typed(value)}`]))
     .join(' ');
 }
 
@@ -142,7 +149,8 @@ export function etcdWarnings({ endpoints, certFile, user }: EtcdSettings): strin
   const urls = endpoints.map((url) => new URL(url)).filter(({ hostname }) => !isLoopbackHost(hostname));
   if (urls.every(({ protocol }) => protocol === 'https:' && (certFile ?? user) !== undefined)) return [];
   return [
-    'etcd is used without TLS or without authentication. Any client that can reach it controls the cluster and its data.',
+    'etcd is used without TLS or without authentication. ' +
+      'Any client that can reach it controls the cluster and its data.',
   ];
 }
 
@@ -159,10 +167,12 @@ export interface FoundCluster {
  * @throws OperatingError ENOENT if this machine does not know how to reach it
  */
 export async function findCluster(folders: Folders, name: string, given: EtcdArguments): Promise<FoundCluster> {
-  const own = (await findDefinition(folders, name))?.cluster;
+  const definition = await findDefinition(folders, name);
+  const own = definition?.cluster;
   // A host has no node until enough others have joined.
   const host = own === undefined ? await findHost(folders, name) : undefined;
-  const etcd = etcdSettingsOf(given) ?? own?.etcd ?? (host && etcdSettings(host));
+  let etcd = etcdSettingsOf(given) ?? own?.etcd;
+  if (host !== undefined) etcd ??= etcdSettings(host);
   if (etcd !== undefined) return { name: own?.name ?? name, etcd, own };
   return refuse(
     'ENOENT',
@@ -176,7 +186,8 @@ export async function withEtcd<T>(
   use: (kv: KeyValueStore) => Promise<T>,
 ): Promise<T> {
   checkPoolName(name);
-  const kv = await (await import('../../../cluster/etcd/connect.js')).connectEtcd(etcd, name, {});
+  const { connectEtcd } = await import('../../../cluster/etcd/connect.js');
+  const kv = await connectEtcd(etcd, name, {});
   try {
     return await use(kv);
   } finally {

@@ -1,7 +1,7 @@
 /** `ostraka cluster etcd`: manages the further etcds, which hold the logs of partitions. */
 import { refuse } from '../../../base/errors.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
 import { etcdWarnings, findCluster, KNOWN_ETCD, memberUrls, withEtcd } from './etcd-options.js';
 
@@ -27,7 +27,7 @@ Running nodes follow a change of the members within seconds.`,
   const { setLogEtcd } = await import('../../../cluster/node/growth/log-etcds.js');
   const warnings = await withEtcd(target, (kv) => setLogEtcd(kv, { name: label, endpoints, lost }));
   warnings.push(...etcdWarnings({ ...target.etcd, endpoints }));
-  await beginAction(context, target.name, 'cluster-etcd-set', { label, endpoints, lost })('ok');
+  await recordSuccess(context, target.name, 'cluster-etcd-set', { label, endpoints, lost });
   output.warnings(warnings);
   output.line(`Cluster "${target.name}" reaches etcd "${label}" at ${endpoints.join(', ')}.`);
   output.result({ name: target.name, label, members: endpoints, warnings });
@@ -40,7 +40,7 @@ const remove = command('remove', 'forget a further etcd that holds no partition'
   const target = await findCluster(folders, pool, given);
   const { removeLogEtcd } = await import('../../../cluster/node/growth/log-etcds.js');
   await withEtcd(target, (kv) => removeLogEtcd(kv, label));
-  await beginAction(context, target.name, 'cluster-etcd-remove', { label })('ok');
+  await recordSuccess(context, target.name, 'cluster-etcd-remove', { label });
   output.line(`Cluster "${target.name}" no longer uses etcd "${label}".`);
   output.result({ name: target.name, label });
 });

@@ -45,12 +45,11 @@ export async function startHost(context: Context, host: Host): Promise<boolean> 
   } else if (running === undefined) {
     await startProcess(host, 'host', [...KEEPER, ...supervisorCommand(host)]);
   }
-  for (
-    const endMs = systemClock.monotonicMs() + STALLED_MS;
-    (await findProcess(host, 'host')) === undefined;
-    await systemClock.sleep(POLL_MS)
-  ) {
+
+  const endMs = systemClock.monotonicMs() + STALLED_MS;
+  while ((await findProcess(host, 'host')) === undefined) {
     if (systemClock.monotonicMs() > endMs) refuse('EIO', 'the host has not started', `See ${logOf(host, 'host')}.`);
+    await systemClock.sleep(POLL_MS);
   }
   return isService;
 }
@@ -58,11 +57,16 @@ export async function startHost(context: Context, host: Host): Promise<boolean> 
 /** @param forGood also removes the unit */
 export async function stopHost(host: Host, forGood = false): Promise<void> {
   const hasUnit = (await usesSystemd()) && (await exists(unitPath(host)));
-  if (hasUnit) await systemctl([...(forGood ? ['disable', '--now'] : ['stop']), hostUnitName(host.cluster)]);
-  if (hasUnit && forGood) await rm(unitPath(host));
+  if (hasUnit && forGood) {
+    await systemctl(['disable', '--now', hostUnitName(host.cluster)]);
+    await rm(unitPath(host));
+  } else if (hasUnit) {
+    await systemctl(['stop', hostUnitName(host.cluster)]);
+  }
   await stopProcess(host, 'host');
-  // A supervisor that was killed has left them running.
-  await (await import('../../../cluster/hosts/supervisor.js')).stopServices(host);
+  // A supervisor that was killed has left its services running.
+  const { stopServices } = await import('../../../cluster/hosts/supervisor.js');
+  await stopServices(host);
 }
 
 export async function withConnection<T>(
@@ -97,18 +101,22 @@ of its hosts run.`,
     refuse('EINVAL', 'this host has not finished joining', 'Repeat "ostraka cluster join".');
   }
   if (newEtcd && known !== undefined) {
-    await withConnection(context, host, async (connection) =>
-      (await import('../../../cluster/hosts/set-up.js')).refoundEtcd(connection, known),
-    );
+    await withConnection(context, host, async (connection) => {
+      const { refoundEtcd } = await import('../../../cluster/hosts/set-up.js');
+      return refoundEtcd(connection, known);
+    });
   }
   await startHost(context, host);
   if (wait) {
     await withConnection(context, host, async (connection) => {
       let withNodes = false;
-      await connection.until(async () => void (withNodes = (await findRegistry(connection.kv)) !== undefined));
-      await (
-        await import('../../../cluster/hosts/readiness.js')
-      ).awaitServices(connection, { withNodes, ignoresEtcd: true });
+      // This waits only until etcd answers. A cluster that lacks hosts has no registry and no nodes yet.
+      await connection.until(async () => {
+        const registry = await findRegistry(connection.kv);
+        withNodes = registry !== undefined;
+      });
+      const { awaitServices } = await import('../../../cluster/hosts/readiness.js');
+      await awaitServices(connection, { withNodes, ignoresEtcd: true });
     });
   }
   output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);

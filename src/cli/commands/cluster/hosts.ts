@@ -9,7 +9,7 @@ import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
-import { activeHosts, type HostList } from '../../../cluster/registry/hosts.js';
+import { activeHosts } from '../../../cluster/registry/hosts.js';
 import { checkCode, defaultCode } from '../../../pool/config/code.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
 import {
@@ -25,7 +25,7 @@ import { PORT_OFFSETS, readHost, storePool, updateFile } from '../../../cluster/
 import { HOSTS_MIN, MEMBERS_MAX } from '../../../cluster/hosts/limits.js';
 import type { WantedHost } from '../../../cluster/hosts/set-up.js';
 import { readPassword } from '../../keys/read-secret.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { command, type Session } from '../../shared/command.js';
 import { invalid, parseSeconds, type Given } from '../../shared/parameters.js';
 import { formatTime, nowSeconds } from '../../shared/values.js';
@@ -48,6 +48,12 @@ type HostOptions = Given<typeof NODE_OPTIONS & typeof STORE_OPTIONS> & {
   readonly advertise: ReturnType<typeof parseAdvertised> | undefined;
 };
 
+/** Returns the first label of a host name, or an IP address in a form that is valid as a name. */
+function defaultHostName(host: string): string {
+  if (isIP(host) !== 0) return host.replaceAll(':', '-');
+  return host.split('.')[0] ?? host;
+}
+
 async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHost> {
   const { advertise, disk, diskCode } = given;
   if (advertise === undefined || disk === undefined) refuse('EINVAL', 'a host needs --advertise and --disk');
@@ -58,12 +64,13 @@ async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHo
       '"ostraka cluster init" creates a cluster on existing stores.',
     );
   }
+
   // The address becomes a part of the host's certificate.
   const { host, port } = parseListen(formatListen(advertise));
   if (port + PORT_OFFSETS.etcdPeers > 65_535) {
     invalid('--advertise', formatListen(advertise), 'A host needs five ports in a row.');
   }
-  const name = given.node ?? (isIP(host) === 0 ? (host.split('.')[0] ?? host) : host.replaceAll(':', '-'));
+  const name = given.node ?? defaultHostName(host);
   if (!isPoolName(name)) {
     refuse(
       'EINVAL',
@@ -77,10 +84,9 @@ async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHo
 }
 
 function warningsOf({ s3 }: WantedHost, store: { readonly warnings: readonly string[] }): string[] {
-  return [
-    ...store.warnings,
-    ...(isExposed(s3) ? ['S3 is served over plain HTTP. Use --cert and --key for HTTPS.'] : []),
-  ];
+  const warnings = [...store.warnings];
+  if (isExposed(s3)) warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
+  return warnings;
 }
 
 const bootNote = (cluster: string, isService: boolean): string =>
@@ -95,7 +101,8 @@ export function describeProtection(
   within: Code,
 ): { overhead: number; hostsMayFail: number; lines: string[] } {
   const overhead = ((across.k + across.m) / across.k) * ((within.k + within.m) / within.k);
-  const hostsMayFail = Math.min(across.m, ((hosts >= MEMBERS_MAX ? MEMBERS_MAX : HOSTS_MIN) - 1) / 2);
+  const etcdMembers = hosts >= MEMBERS_MAX ? MEMBERS_MAX : HOSTS_MIN;
+  const hostsMayFail = Math.min(across.m, (etcdMembers - 1) / 2);
   const codes = `Code ${formatCode(across)} across the hosts and ${formatCode(within)} across the disks of each`;
   const disks =
     within.m === 0
@@ -109,9 +116,12 @@ export function describeProtection(
   return { overhead, hostsMayFail, lines };
 }
 
+/** Returns the command line with which the next host joins. */
 function nextLine({ cluster, host, port, s3, disks }: WantedHost): string {
   const advertise = port === PEER_PORT ? 'HOST' : `HOST:${port}`;
-  const listen = s3.host === '0.0.0.0' ? ` --listen :${s3.port}` : s3.host === '::' ? ` --listen [::]:${s3.port}` : '';
+  let listen = '';
+  if (s3.host === '0.0.0.0') listen = ` --listen :${s3.port}`;
+  else if (s3.host === '::') listen = ` --listen [::]:${s3.port}`;
   const tls = s3.tls === undefined ? '' : ` --cert ${shellWord(s3.tls.cert)} --key ${shellWord(s3.tls.key)}`;
   const options = `--advertise ${advertise}${listen}${tls} --disk ${disks.map(shellWord).join(' ')}`;
   return `ssh ${host} ostraka cluster invite ${cluster} | ostraka cluster join ${cluster} --invite-file - ${options}`;
@@ -124,7 +134,9 @@ export const create = command(
     takes: {
       '<NAME>': "the cluster's name: letters, digits, dots, dashes and underscores",
       '--advertise <HOST>': {
-        about: `the name or address at which the other hosts reach this one; HOST:PORT moves its five ports from ${PEER_PORT}`,
+        about:
+          'the name or address at which the other hosts reach this one; ' +
+          `HOST:PORT moves its five ports from ${PEER_PORT}`,
         parse: parseAdvertised,
         required: true,
       },
@@ -165,9 +177,11 @@ be installed. If the command is interrupted, repeat it.`,
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const isService = await startHost(context, host);
   await withConnection(context, host, (connection) => foundCluster(connection, plan, store));
-  await beginAction(context, storePool(name), 'cluster-create', plan)('ok');
+  await recordSuccess(context, storePool(name), 'cluster-create', plan);
   const expires = nowSeconds() + INVITATION_SECONDS;
-  await updateFile(host.files.invitation, `${await issueInvitation(host, expires)}\n`);
+  const invitation = await issueInvitation(host, expires);
+  await updateFile(host.files.invitation, `${invitation}\n`);
+
   const warnings = warningsOf(wanted, store);
   const next = nextLine(wanted);
   const { overhead, hostsMayFail, lines } = describeProtection(hosts, code, parseCode(store.code));
@@ -175,20 +189,18 @@ be installed. If the command is interrupted, repeat it.`,
   output.line(`Cluster "${name}" has its first host, "${host.name}". It serves once it has ${hosts}.`);
   for (const line of [...lines, bootNote(name, isService)]) output.paragraph(line);
   output.paragraph(
-    `On each further host, run this, with its own name for HOST. Without ssh, copy ${host.files.invitation} there before ${formatTime(expires)}, and give that file.`,
+    'On each further host, run this, with its own name for HOST. ' +
+      `Without ssh, copy ${host.files.invitation} there before ${formatTime(expires)}, and give that file.`,
   );
   output.line(`  ${next}`);
-  const protection = {
-    disk_code: store.code,
-    overhead,
-    hosts_may_fail: hostsMayFail,
-    disks_may_fail: parseCode(store.code).m,
-  };
   output.result({
     name,
     host: host.name,
     ...plan,
-    ...protection,
+    disk_code: store.code,
+    overhead,
+    hosts_may_fail: hostsMayFail,
+    disks_may_fail: parseCode(store.code).m,
     invite_file: host.files.invitation,
     expires,
     next,
@@ -210,7 +222,7 @@ expires, and then controls the cluster.`,
   const host = await readHost(folders, pool);
   const expires = nowSeconds() + given.expires;
   const invitation = await issueInvitation(host, expires);
-  await beginAction(context, storePool(pool), 'cluster-invite', { expires })('ok');
+  await recordSuccess(context, storePool(pool), 'cluster-invite', { expires });
   output.line(invitation);
   output.result({ name: pool, invitation, expires });
 });
@@ -227,22 +239,21 @@ export async function joinInvited(
   const { prepareJoiner, enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
   const { host, store } = await prepareJoiner(folders, wanted, invitation);
   const warnings = warningsOf(wanted, store);
-  const [isService, serves, list] = await withConnection(
-    session,
-    host,
-    async (connection): Promise<[boolean, boolean, HostList]> => {
-      await enlist(connection, store, given.replace);
-      const started = await startHost(session, host);
-      const joining = { warn: (texts: readonly string[]) => warnings.push(...texts), force: given.force === true };
-      return [started, await completeJoin(connection, joining), (await connection.hosts()).list];
-    },
-  );
-  await beginAction(session, serves ? name : storePool(name), 'cluster-join', {
+  const { isService, serves, list } = await withConnection(session, host, async (connection) => {
+    await enlist(connection, store, given.replace);
+    const isService = await startHost(session, host);
+    const warn = (texts: readonly string[]) => warnings.push(...texts);
+    const serves = await completeJoin(connection, { warn, force: given.force === true });
+    const { list } = await connection.hosts();
+    return { isService, serves, list };
+  });
+  await recordSuccess(session, serves ? name : storePool(name), 'cluster-join', {
     node: host.name,
     replaces: given.replace,
-  })('ok');
+  });
   const hosts = activeHosts(list).length;
-  const endpoint = serves ? `${host.s3.tls ? 'https' : 'http'}://${formatListen(host.s3)}` : null;
+  const scheme = host.s3.tls ? 'https' : 'http';
+  const endpoint = serves ? `${scheme}://${formatListen(host.s3)}` : null;
   output.warnings(warnings);
   output.line(`This machine is host "${host.name}" of cluster "${name}".`);
   if (given.replace !== undefined) {
@@ -281,11 +292,12 @@ one with "cluster join --replace".`,
 }).action(async ({ context, folders, output, pool }, { host: name, dead = false }) => {
   const { retireHost } = await import('../../../cluster/hosts/removal.js');
   await withConnection(context, await readHost(folders, pool), (connection) => retireHost(connection, name, dead));
-  await beginAction(context, pool, 'cluster-retire', { host: name, dead })('ok');
+  await recordSuccess(context, pool, 'cluster-retire', { host: name, dead });
   output.line(`Host "${name}" has left cluster "${pool}", and is shut out.`);
   if (!dead) {
     output.paragraph(
-      `To use that machine again, run "ostraka cluster leave ${pool} --force" and "ostraka destroy ${storePool(pool)}" on it.`,
+      'To use that machine again, ' +
+        `run "ostraka cluster leave ${pool} --force" and "ostraka destroy ${storePool(pool)}" on it.`,
     );
   }
   output.result({ name: pool, host: name });

@@ -10,7 +10,7 @@ import { partitionsOf, readRegistry } from '../../../cluster/registry/registry.j
 import { rollbackError } from '../../../cluster/registry/rollback.js';
 import { findDefinition, nameTaken, readDefinition } from '../../../pool/config/pool-definition.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { invalid } from '../../shared/parameters.js';
@@ -30,7 +30,8 @@ function parseTotal(text: string): number {
 }
 
 async function awaitLeaders(kv: KeyValueStore): Promise<void> {
-  for (const endMs = systemClock.monotonicMs() + LEADERS_LIMIT_MS; ; await systemClock.sleep(POLL_MS)) {
+  const endMs = systemClock.monotonicMs() + LEADERS_LIMIT_MS;
+  for (;;) {
     const { config, leaders, rollback, alive } = await readRegistry(kv);
     if (rollback !== undefined) throw rollbackError(rollback);
     const waiting = partitionsOf(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
@@ -43,15 +44,18 @@ async function awaitLeaders(kv: KeyValueStore): Promise<void> {
         `See "ostraka cluster status ${config.name}" and the nodes' logs.`,
       );
     }
+    await systemClock.sleep(POLL_MS);
   }
 }
 
 /** A backup of the whole cluster covers a new partition, but one of a single partition does not. */
 async function withoutBackup(context: Context, name: string): Promise<string[]> {
-  const { partitions = [] } = (await askDaemon(context, name, { verb: 'status-all' }).catch(ignoreFailure)) ?? {};
-  return partitions.flatMap(({ pool, problems }) =>
-    problems.flatMap(({ code, message }) => (code === 'no-backup' ? `${pool}: ${message}` : [])),
-  );
+  const status = await askDaemon(context, name, { verb: 'status-all' }).catch(ignoreFailure);
+  if (status === undefined) return [];
+  return status.partitions.flatMap(({ pool, problems }) => {
+    const gaps = problems.filter(({ code }) => code === 'no-backup');
+    return gaps.map(({ message }) => `${pool}: ${message}`);
+  });
 }
 
 const add = command('add', 'add a partition to a running cluster', {
@@ -70,7 +74,8 @@ partition cannot be removed. An interrupted command can be repeated, and with
 --total a repetition never adds more than was asked for.`,
   examples: ['big', 'big --total 8 --log-etcd second'],
 }).action(async ({ context, folders, output, pool }, given) => {
-  const cluster = (await findDefinition(folders, pool))?.cluster;
+  const definition = await findDefinition(folders, pool);
+  const cluster = definition?.cluster;
   if (cluster === undefined) {
     return refuse('ENOENT', `this machine is not a node of a cluster named "${pool}"`, 'Run the command on a node.');
   }
@@ -78,10 +83,14 @@ partition cannot be removed. An interrupted command can be repeated, and with
   const clusterKeys = await unlockPool(context, await readDefinition(folders, name));
   const { addPartition } = await import('../../../cluster/node/growth/add-partition.js');
   await withEtcd(cluster, async (kv) => {
-    const { partitions } = (await readRegistry(kv)).config;
-    const isFinished = (await kv.transact([{ key: newPartitionKey(partitions - 1), createRevision: 0 }], [])).succeeded;
-    const total = given.total ?? partitions + Number(isFinished);
+    const { config } = await readRegistry(kv);
+    const { partitions } = config;
+    // If the last partition is still marked as new, this command repeats an interrupted one, and adds no other.
+    const markIsAbsent = { key: newPartitionKey(partitions - 1), createRevision: 0 };
+    const { succeeded: isLastFinished } = await kv.transact([markIsAbsent], []);
+    const total = given.total ?? (isLastFinished ? partitions + 1 : partitions);
     if (total < partitions) refuse('EINVAL', `the cluster has ${partitions} partitions, and none can be removed`);
+
     const added = partitionsOf({ partitions: total }).slice(partitions);
     for (const taken of added.map((each) => partitionName(name, each))) {
       if (await findDefinition(folders, taken)) throw nameTaken(taken);
@@ -91,10 +100,14 @@ partition cannot be removed. An interrupted command can be repeated, and with
     for (const each of added) {
       output.progress('Adding', { state: `partition ${each}` });
       warnings = await addPartition({ kv, partition: each, clusterKeys, logEtcd: given.logEtcd });
-      await beginAction(context, name, 'cluster-partition-add', { partition: each })('ok');
+      await recordSuccess(context, name, 'cluster-partition-add', { partition: each });
       await awaitLeaders(kv);
     }
-    if (added.length > 0) warnings.push(...(await withoutBackup(context, name)));
+    if (added.length > 0) {
+      const backupWarnings = await withoutBackup(context, name);
+      warnings.push(...backupWarnings);
+    }
+
     output.warnings(warnings);
     output.line(`Cluster "${name}" has ${plural(total, 'partition')}.`);
     if (added.length > 0) {

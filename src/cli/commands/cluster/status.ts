@@ -26,7 +26,9 @@ import { etcdSettingsOf, withEtcd, KNOWN_ETCD, findCluster, type FoundCluster } 
 export const status = remoteCommand('status', "show a cluster's disks, nodes, leaders, replicas and health", {
   takes: {
     '<NAME>': 'the cluster',
-    '--check': `exit with ${exitCodes.found.code} unless all members of etcd and all nodes run, and all hosts and partitions are healthy`,
+    '--check':
+      `exit with ${exitCodes.found.code} unless all members of etcd and all nodes run, ` +
+      'and all hosts and partitions are healthy',
     ...KNOWN_ETCD,
   },
   examples: ['big'],
@@ -36,34 +38,21 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
   const host = remote ? undefined : await findHost(folders, pool);
   if (host !== undefined) refuseRemoved(host, await knownHosts(host));
   const target = remote ? undefined : await findCluster(folders, pool, given);
-  const report = await (target ? readReport(output, target) : send({ verb: 'cluster-report' })).catch(
-    failsCheck(check),
-  );
-  const answers = await Promise.all(
-    report.partitions.map(async (partition): Promise<PartitionHealth> => {
-      if (!partition.ready) {
-        return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
-      }
-      const answer =
-        remote || target?.own ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
-      if (answer instanceof OperatingError) {
-        return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
-      }
-      const problems = answer?.problems.map(({ message }) => message) ?? [];
-      const { health = 'unknown', used_bytes = null, backups = null, replicas = null, targets = null } = answer ?? {};
-      return { ...partition, health, problems, used_bytes, backups, replicas, targets };
-    }),
-  );
+  const reading = target ? readReport(output, target) : send({ verb: 'cluster-report' });
+  const report = await reading.catch(failsCheck(check));
+  const hasNode = remote !== undefined || target?.own !== undefined;
+  const answers = await Promise.all(report.partitions.map((each) => partitionHealth(context, report, each, hasNode)));
   const gaps = backupGaps(
     report.name,
     answers.map(({ backups }) => backups),
   );
   const partitions = answers.map((each, at): PartitionHealth => {
     const gap = gaps[at];
-    return gap === undefined
-      ? each
-      : { ...each, health: each.health === 'good' ? 'degraded' : each.health, problems: [...each.problems, gap] };
+    if (gap === undefined) return each;
+    const health = each.health === 'good' ? 'degraded' : each.health;
+    return { ...each, health, problems: [...each.problems, gap] };
   });
+
   print(output, report, partitions);
   const isSound = ({ health, problems }: HostReport): boolean => health === 'good' && problems.length === 0;
   const online = [...report.etcd, ...report.nodes].every((each) => each.online) && (report.hosts ?? []).every(isSound);
@@ -77,6 +66,24 @@ interface PartitionHealth extends PartitionReport, Pick<StatusReport, 'backups' 
   readonly health: PoolHealth;
   readonly problems: readonly string[];
   readonly used_bytes: number | null;
+}
+
+/** @param hasNode the command can ask a node, and not only etcd */
+async function partitionHealth(
+  context: Context,
+  { halted }: ClusterReport,
+  partition: PartitionReport,
+  hasNode: boolean,
+): Promise<PartitionHealth> {
+  if (!partition.ready) return { ...partition, health: halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
+
+  const answer = hasNode ? await partitionStatus(context, partition.pool).catch(asOperatingError) : undefined;
+  if (answer instanceof OperatingError) {
+    return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
+  }
+  const problems = answer?.problems.map(({ message }) => message) ?? [];
+  const { health = 'unknown', used_bytes = null, backups = null, replicas = null, targets = null } = answer ?? {};
+  return { ...partition, health, problems, used_bytes, backups, replicas, targets };
 }
 
 function readReport(output: Output, target: FoundCluster): Promise<ClusterReport> {
@@ -102,7 +109,8 @@ function readReport(output: Output, target: FoundCluster): Promise<ClusterReport
 async function partitionStatus({ folders, remote }: Context, pool: string): Promise<StatusReport | undefined> {
   if (remote) return requestStatus(remote(pool));
   const definition = await findDefinition(folders, pool);
-  return definition && withDaemon(folders, definition, (client) => client && requestStatus(client));
+  if (definition === undefined) return undefined;
+  return withDaemon(folders, definition, (client) => (client === undefined ? undefined : requestStatus(client)));
 }
 
 function onlineWord({ colours }: Output, online: boolean): string {
@@ -123,15 +131,14 @@ function printEtcd(output: Output, members: readonly EtcdReport[]): void {
 }
 
 function printHosts(output: Output, hosts: readonly HostReport[]): void {
-  const rows = hosts.flatMap(({ name, online, leaving, code, disks }) =>
-    disks.map(({ path, state, size_bytes: size, used_bytes: used }, at) => [
-      ...(at > 0 ? ['', '', ''] : [name, `${onlineWord(output, online)}${leaving ? ' (leaving)' : ''}`, code]),
-      path,
-      state === 'online' ? state : output.colours.yellow(state),
-      formatSize(size),
-      formatSize(used),
-    ]),
-  );
+  const rows = hosts.flatMap(({ name, online, leaving, code, disks }) => {
+    const hostState = onlineWord(output, online) + (leaving ? ' (leaving)' : '');
+    return disks.map(({ path, state, size_bytes: size, used_bytes: used }, at) => {
+      const hostCells = at === 0 ? [name, hostState, code] : ['', '', ''];
+      const diskState = state === 'online' ? state : output.colours.yellow(state);
+      return [...hostCells, path, diskState, formatSize(size), formatSize(used)];
+    });
+  });
   output.line();
   output.table(['HOST', 'STATE', 'CODE', 'DISK', 'DISK STATE', 'SIZE', 'USED'], rows, [5, 6]);
   for (const { name, problems } of hosts) {
@@ -145,7 +152,8 @@ function print(output: Output, report: ClusterReport, partitions: readonly Parti
   if (report.hosts !== undefined) printHosts(output, report.hosts);
   output.line();
   const nodes = report.nodes.map(({ name, online, halted, zone, address, endpoint, leads }) => {
-    const state = report.halted && online ? red(halted ? 'halted' : 'saving') : onlineWord(output, online);
+    const haltState = halted ? 'halted' : 'saving';
+    const state = report.halted && online ? red(haltState) : onlineWord(output, online);
     return [name, state, zone, address, endpoint, leads.join(',') || '-'];
   });
   if (nodes.length === 0) {
@@ -156,7 +164,8 @@ function print(output: Output, report: ClusterReport, partitions: readonly Parti
   output.line();
   const rows = partitions.map(
     ({ number, pool, leader, ready, preferred, holders, health, used_bytes: used, log_etcd: etcd }) => {
-      const led = leader === null ? red('none') : `${leader}${ready ? '' : ' (starting)'}`;
+      const starting = ready ? '' : ' (starting)';
+      const led = leader === null ? red('none') : `${leader}${starting}`;
       const replicas = holders.map(({ node, state }) => (state === 'current' ? node : yellow(`${node} (${state})`)));
       return [
         etcd === undefined ? number : `${number} (${etcd})`,

@@ -19,8 +19,10 @@ const POLL_MS = 500;
 /** A count of the largest pools takes minutes. Until it ends, the status errs on the low side. */
 const POLLS_MAX = 240;
 
-function otherPartitions({ cluster, pool }: StatusReport): [partition: number, name: string][] {
-  return cluster === undefined ? [] : [...partitionNames(cluster).entries()].filter(([, name]) => name !== pool);
+function otherPartitions({ cluster, pool }: StatusReport): { partition: number; name: string }[] {
+  if (cluster === undefined) return [];
+  const all = partitionNames(cluster).map((name, partition) => ({ partition, name }));
+  return all.filter(({ name }) => name !== pool);
 }
 
 export type Named = Pick<DiskReport, 'number' | 'path'>;
@@ -32,7 +34,8 @@ export async function awaitEmpty(context: Context, client: Client, disks: readon
   if (stores.length === 0) return;
   await finishInOtherPartitions(context, await requestStatus(client), 'drain', async (other, partition) => {
     // A store may have another number there.
-    const all = (await requestStatus(other)).disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
+    const status = await requestStatus(other);
+    const all = status.disks.filter(({ role, path }) => role === 'data' && isStoreAddress(path));
     const own = stores.flatMap(
       (store) => all.find(({ path }) => storesOverlap(path, siblingAddress(store.path, partition))) ?? [],
     );
@@ -63,12 +66,13 @@ export async function finishInOtherPartitions(
   watch?: (client: Client, partition: number) => Promise<void>,
 ): Promise<void> {
   let failure: OperatingError | undefined;
-  for (const [partition, name] of otherPartitions(status)) {
+  for (const { partition, name } of otherPartitions(status)) {
     await withPool(context, name, kind, async (client) => {
       context.output.note(`Waiting for the ${kind} of pool "${name}"…`);
       // A run that ended before the change proves nothing.
       await requestJob(client, kind, 'start');
-      await (watch?.(client, partition) ?? watchJob(context.output, client, kind).then(refuseFailed));
+      if (watch === undefined) refuseFailed(await watchJob(context.output, client, kind));
+      else await watch(client, partition);
     }).catch((thrown: unknown) => {
       const { code, message, hint } = asOperatingError(thrown);
       failure ??= new OperatingError(code, `pool "${name}": ${message}`, { hint });
@@ -97,8 +101,10 @@ export async function printSurvival(context: Context, client: Client): Promise<v
   const own = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
   if (own === undefined) return;
   output.line(survivalSentence(own));
-  for (const [, pool] of otherPartitions(own)) {
+  for (const { name: pool } of otherPartitions(own)) {
     const other = await withPool(context, pool, 'status', (each) => countedStatus(context, each)).catch(ignoreFailure);
-    if ((other?.disks_may_fail ?? -1) < (own.disks_may_fail ?? 0)) output.line(survivalSentence(other ?? { pool }));
+    // A partition whose figure is unknown is always named.
+    const survivesLess = (other?.disks_may_fail ?? -1) < (own.disks_may_fail ?? 0);
+    if (survivesLess) output.line(survivalSentence(other ?? { pool }));
   }
 }

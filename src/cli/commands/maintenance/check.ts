@@ -76,17 +76,13 @@ Example:
 }).action(async ({ output, pool, open }, { repair, dryRun, data, quick }) => {
   const repairs = repair === true && !dryRun;
   const work: Work<number> = async (client) => {
-    await requestJob(client, 'check', 'start', {
-      depth: data ? 'frames' : quick ? 'none' : 'headers',
-      repair: repairs,
-      says: repairs,
-    });
-    const result = resultOf(
-      await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined),
-    );
-    const found = await all(client, 'found');
-    const repaired = await all(client, 'repaired');
-    const left = repairs ? await all(client, 'left') : found;
+    await requestJob(client, 'check', 'start', { depth: depthOf({ data, quick }), repair: repairs, says: repairs });
+    const printRepairs = repairs ? repairPrinter(client, output) : undefined;
+    const result = resultOf(await watchJob(output, client, 'check', printRepairs));
+
+    const found = await fetchFindings(client, 'found');
+    const repaired = await fetchFindings(client, 'repaired');
+    const left = repairs ? await fetchFindings(client, 'left') : found;
     const unverified = result.metadata?.unverified ?? 0;
     const { health, problems } = await requestStatus(client);
     output.result(
@@ -98,11 +94,12 @@ Example:
     if (result.total === 0 && unverified === 0 && health === 'good') {
       output.line(output.colours.green(`Pool "${pool}" has no faults. Checked ${scopeOf(result)}.`));
     } else {
-      print(output, pool, result, { found, repaired, left }, repairs ? 'none' : repair ? 'would' : 'could');
+      print(output, pool, result, { found, repaired, left }, mentionOf({ repair, dryRun }));
       printHealth(output, { health, problems });
     }
     if (unverified > 0 || problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
-    return exitCodes[result.total === 0 ? 'ok' : result.left === 0 ? 'repaired' : 'found'].code;
+    if (result.total === 0) return exitCodes.ok.code;
+    return result.left === 0 ? exitCodes.repaired.code : exitCodes.found.code;
   };
   process.exitCode = await open(work, { quiet: true, repairs });
 });
@@ -113,6 +110,17 @@ type Finding = AnswerOf<'findings'>['findings'][number];
  */
 type Mention = 'none' | 'could' | 'would';
 
+function mentionOf({ repair, dryRun }: { repair?: true; dryRun?: true }): Mention {
+  if (!repair) return 'could';
+  return dryRun ? 'would' : 'none';
+}
+
+/** Returns how much of each record the check reads. */
+function depthOf({ data, quick }: { data?: true; quick?: true }): 'frames' | 'headers' | 'none' {
+  if (data) return 'frames';
+  return quick ? 'none' : 'headers';
+}
+
 /**
  * Returns a function that prints the planned repairs. The daemon waits until they have been fetched before it makes
  * them.
@@ -120,7 +128,7 @@ type Mention = 'none' | 'could' | 'would';
 function repairPrinter(client: Client, output: Output): () => Promise<void> {
   let printed = 0;
   return async () => {
-    const steps = await all(client, 'steps', printed);
+    const steps = await fetchFindings(client, 'steps', printed);
     printed += steps.length;
     for (const step of steps) {
       output.remark(`repairing ${step.code}: ${step.message}${where(step)}: ${step.repair ?? ''}`);
@@ -129,7 +137,7 @@ function repairPrinter(client: Client, output: Output): () => Promise<void> {
 }
 
 /** Fetches one of the daemon's lists of findings, from index `first` to the end. */
-async function all(client: Client, list: FindingList, first = 0): Promise<Finding[]> {
+async function fetchFindings(client: Client, list: FindingList, first = 0): Promise<Finding[]> {
   const findings: Finding[] = [];
   for (;;) {
     const page = await client.request({ verb: 'findings', list, from: first + findings.length });
@@ -139,7 +147,8 @@ async function all(client: Client, list: FindingList, first = 0): Promise<Findin
 }
 
 function scopeOf({ rows, position, records }: CheckResult): string {
-  return `${plural(rows, 'row')} of the index (log position ${position})${!records ? '' : `, ${plural(records.blobs, 'blob')} on the disks`}`;
+  const index = `${plural(rows, 'row')} of the index (log position ${position})`;
+  return records ? `${index}, ${plural(records.blobs, 'blob')} on the disks` : index;
 }
 
 function print(

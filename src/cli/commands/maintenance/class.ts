@@ -115,7 +115,8 @@ A file keeps its class when it is renamed or linked.`,
     examples: ['/srv/photos/2019 ARCHIVE', '/srv/photos/2019/cover.jpg STANDARD --watch', 'photos /2019 ARCHIVE'],
   }).action(({ context, output }, { pool: named, path, class: name, watch }) =>
     withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
-      const found = await applied(output, client, place, await client.request({ verb: 'class-set', ...place, name }));
+      const begun = await client.request({ verb: 'class-set', ...place, name });
+      const found = await awaitApplied(output, client, place, begun);
       output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
       const converting = await followConversion(context, client, pool, found.converting, { watch, unmounted });
       output.result({ path, class: found.class, converting });
@@ -172,12 +173,14 @@ If the pool is not mounted, the command opens it and waits for the end.`,
     await open(async (client, opened) => {
       // A daemon of an earlier version refuses this request, and says what to do.
       if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
-      const wasActive = isActive((await requestJob(client, 'convert', 'status')).job);
+      const before = await requestJob(client, 'convert', 'status');
+      const wasActive = isActive(before.job);
       if (!wasActive && (given.pause ?? given.resume)) {
         refuse('ENOENT', 'no conversion is running', `Start one with: ostraka class convert ${pool}`);
       }
       if (action === 'start' && !wasActive) await client.request({ verb: 'class-search' });
-      const waits = (given.status && given.watch) ?? waitsFor(given, opened);
+      const watchesStatus = given.status === true && given.watch === true;
+      const waits = watchesStatus || waitsFor(given, opened);
       await controlJob(output, client, 'convert', { ...given, waits }, (answer) => printConversion(output, answer));
       if (waits) await printSurvival(context, client);
     });
@@ -195,19 +198,21 @@ If the pool is not mounted, the command opens it and waits for the end.`,
 ]);
 
 function classText({ code, compression, group }: ClassDescription): string {
-  return `code ${code}, compression ${compression}, ${group === null ? 'all disks' : `disks of the group "${group}"`}`;
+  const disks = group === null ? 'all disks' : `disks of the group "${group}"`;
+  return `code ${code}, compression ${compression}, ${disks}`;
 }
 
 /** Waits until the class has reached every file. The daemon continues if the command is interrupted. */
-async function applied(output: Output, client: Client, place: Place, first: PathClass): Promise<PathClass> {
+async function awaitApplied(output: Output, client: Client, place: Place, first: PathClass): Promise<PathClass> {
   let found = first;
-  for (; found.applying; found = await client.request({ verb: 'class-show', ...place })) {
+  while (found.applying) {
     const { job } = await requestJob(client, 'convert', 'status');
     if (job.state === 'failed') {
       refuse('EIO', `the class has not reached all files: ${job.message ?? ''}`, 'The daemon keeps trying.');
     }
     if (found !== first) output.progress('class set', { details: [`${found.visited - first.visited} entries`] });
     await systemClock.sleep(POLL_MS);
+    found = await client.request({ verb: 'class-show', ...place });
   }
   return found;
 }
@@ -250,7 +255,8 @@ export async function followConversion(
   }
   const { output } = context;
   const waits = how.watch ?? how.unmounted;
-  const isPaused = (await requestJob(client, 'convert', 'status')).job.state === 'paused';
+  const { job } = await requestJob(client, 'convert', 'status');
+  const isPaused = job.state === 'paused';
   if (isPaused) {
     output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
   } else if (!waits) {

@@ -53,20 +53,15 @@ Scrub and repairs go before it. It continues after an unmount or a crash.
 }).action(({ context, output, pool, open }, { path: typed, dryRun, ...given }) => {
   const work = (client: Client, opened: OpenedPool, path?: string): Promise<void> => {
     const waits = dryRun ?? waitsFor(given, opened);
-    return controlJob(
-      output,
-      client,
-      'dedup',
-      { ...given, waits, follows: given.watch, options: { path, dryRun } },
-      (answer) => {
-        printOutcome(output, answer, waits);
-        if (given.status) {
-          printHistory(output, answer);
-        } else if (isActive(answer.job) && !given.pause) {
-          output.line(`See what it frees with: ostraka dedup ${pool} --status --watch`);
-        }
-      },
-    );
+    const controls = { ...given, waits, follows: given.watch, options: { path, dryRun } };
+    return controlJob(output, client, 'dedup', controls, (answer) => {
+      printOutcome(output, answer, waits);
+      if (given.status) {
+        printHistory(output, answer);
+      } else if (isActive(answer.job) && !given.pause) {
+        output.line(`See what it frees with: ostraka dedup ${pool} --status --watch`);
+      }
+    });
   };
   return typed === undefined
     ? open(work)

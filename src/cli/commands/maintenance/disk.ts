@@ -14,7 +14,7 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import { parseGroup } from '../../../pool/members/class-disks.js';
 import { findMember } from '../../../pool/members/membership-changer.js';
 import { PlannedOutages } from '../../../pool/members/planned-outages.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { statusOf } from '../../shared/health.js';
@@ -79,14 +79,13 @@ The disk receives new data at once. To move some of the existing data to it, run
 "ostraka rebalance".`,
     examples: ['photos /mnt/g', "photos 's3://shards/photos?endpoint=https://s3.example.com'"],
   }).action(async ({ context, output, pool, send }, { dir, zone = null, group, dryRun }) => {
+    const directory = serverPlace(context, dir);
     if (dryRun) {
-      return printSpacePreview(
-        output,
-        pool,
-        await send({ verb: 'disk-preview', directory: serverPlace(context, dir), zone, group }),
-      );
+      const preview = await send({ verb: 'disk-preview', directory, zone, group });
+      return printSpacePreview(output, pool, preview);
     }
-    const answer = warned(output, await send({ verb: 'disk-add', directory: serverPlace(context, dir), zone, group }));
+    const answer = await send({ verb: 'disk-add', directory, zone, group });
+    output.warnings(answer.warnings);
     const { disk: added } = answer;
     output.result(answer);
     output.line(`${added.path} is now disk ${added.number} of pool "${pool}"${added.voter ? ', and is a voter' : ''}.`);
@@ -119,7 +118,8 @@ Examples:
   ostraka disk remove photos /mnt/b`,
   }).action(({ context, output, pool, open }, { disk: which, cancel, watch, priority }) =>
     open(async (client, opened) => {
-      const answer = warned(output, await client.request({ verb: 'disk-drain', disk: which, on: !cancel, priority }));
+      const answer = await client.request({ verb: 'disk-drain', disk: which, on: !cancel, priority });
+      output.warnings(answer.warnings);
       const { number, role } = answer.disk;
       const name = diskText(answer.disk);
       if (cancel) {
@@ -159,7 +159,9 @@ has none, which need not be the new one.`,
       // A token that may not read the status must fail before the change, and not after it.
       if (remote) await requestStatus(client);
       const directory = serverPlace(context, newdir);
-      const answer = warned(output, await client.request({ verb: 'disk-replace', disk: old, directory, force, group }));
+      const answer = await client.request({ verb: 'disk-replace', disk: old, directory, force, group });
+      output.warnings(answer.warnings);
+
       const status = await requestStatus(client);
       const leaving = status.disks.filter(({ role, state }) => role === 'data' && state === 'draining');
       const waits = waitsFor({ watch }, opened);
@@ -170,11 +172,14 @@ has none, which need not be the new one.`,
         refuseFailed(healed);
         await finishInOtherPartitions(context, status, 'heal');
       }
+
       const removed = waits ? await removeRebuiltDisks(context, client) : [];
       output.result(answer);
       output.line(`${answer.disk.path} is now disk ${answer.disk.number} of pool "${pool}", and replaces ${old}.`);
       for (const { number, path } of leaving) {
-        const wait = `Leave disk ${number} (${path}) connected until it is empty. Watch it with: ostraka disk drain ${pool} ${number} --watch`;
+        const wait =
+          `Leave disk ${number} (${path}) connected until it is empty. ` +
+          `Watch it with: ostraka disk drain ${pool} ${number} --watch`;
         output.line(waits ? emptyText(pool, { number, path }) : wait);
       }
       output.lines(removed);
@@ -192,16 +197,21 @@ directory again, empty it first.`,
     examples: ['photos /mnt/b', 'photos 3 --force'],
   }).action(async ({ output, pool, open }, { disk: which, force = false }) => {
     const answer = await open(async (client, { unmounted }) => {
-      const remove = async (): Promise<DiskAnswer> =>
-        warned(output, await client.request({ verb: 'disk-remove', disk: which, force }));
+      const remove = async (): Promise<DiskAnswer> => {
+        const removal = await client.request({ verb: 'disk-remove', disk: which, force });
+        output.warnings(removal.warnings);
+        return removal;
+      };
       const first = await remove();
       if (first.gone || !unmounted) return first;
       // Without a mount, the job runs only while this command keeps the pool open.
       refuseFailed(await watchJob(output, client, 'heal'));
       // A second request removes the disk at once, unless the daemon has already removed it.
-      return (await remove().catch(unless('ENOENT'))) ?? { ...first, gone: true };
+      const second = await remove().catch(unless('ENOENT'));
+      return second ?? { ...first, gone: true };
     });
-    const later = `It leaves the pool when its shards are rebuilt. Watch the progress with: ostraka heal ${pool} --watch`;
+    const later =
+      `It leaves the pool when its shards are rebuilt. ` + `Watch the progress with: ostraka heal ${pool} --watch`;
     output.result(answer);
     if (answer.gone) {
       output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
@@ -245,11 +255,10 @@ that a disk holds for its former group is converted.`,
       const change = await client.request({ verb: 'class-group', group, disks });
       const which =
         change.disks.length === 1 ? `Disk ${change.disks.join()} is` : `Disks ${change.disks.join(', ')} are`;
-      output.line(`${which} in ${change.group === null ? 'no group' : `the group "${change.group}"`}.`);
-      output.result({
-        ...change,
-        converting: await followConversion(context, client, pool, change.converting, { watch, unmounted }),
-      });
+      const groupText = change.group === null ? 'no group' : `the group "${change.group}"`;
+      output.line(`${which} in ${groupText}.`);
+      const converting = await followConversion(context, client, pool, change.converting, { watch, unmounted });
+      output.result({ ...change, converting });
     });
   }),
   remoteCommand('offline', 'stop using a disk, for planned work on it', {
@@ -273,7 +282,8 @@ Example:
       ticking(PROGRESS_MS, client.request({ verb: 'offline', disk: given.disk }), tick),
     );
     const { disk: found, changed, warnings } = answer;
-    output.result(warned(output, { disk: found, changed, warnings }));
+    output.warnings(warnings);
+    output.result({ disk: found, changed, warnings });
     output.line(`${diskText(found)} ${changed ? 'is' : 'was already'} offline.`);
     output.line(`Bring it back with: ostraka disk online ${pool} ${found.number}`);
   }),
@@ -305,6 +315,7 @@ Example:
         },
       );
     }
+
     const changed = answer.changed || ended;
     output.result({ disk: answer.disk, changed, healed: heal === undefined ? null : heal.state === 'done' });
     output.line(`${diskText(answer.disk)} ${changed ? 'is' : 'was already'} online.`);
@@ -319,12 +330,11 @@ Example:
 const diskText = ({ number, path }: Named): string => `Disk ${number} (${path})`;
 const emptyText = (pool: string, named: Named): string =>
   `${diskText(named)} is empty. Remove it with: ostraka disk remove ${pool} ${named.number}`;
-const serverPlace = (context: Context, text: string): string =>
-  isStoreAddress(text) ? (context.remote ? text : resolvePlace(text)) : serverPath(context, text);
 
-function warned<T extends Pick<DiskAnswer, 'warnings'>>(output: Output, answer: T): T {
-  output.warnings(answer.warnings);
-  return answer;
+/** Returns a directory or the address of a store in the form that the daemon needs. */
+function serverPlace(context: Context, text: string): string {
+  if (!isStoreAddress(text)) return serverPath(context, text);
+  return context.remote ? text : resolvePlace(text);
 }
 
 /** A closed pool may not open without the disk, so the command itself ends the outage. Resolves with whether it did. */
@@ -336,7 +346,7 @@ async function endOutageIfClosed(context: Context, name: string, disk: string): 
   const { id } = findMember(definition, disk, () => undefined);
   const wasOffline = outages.has(id);
   await outages.remove(id);
-  if (wasOffline) await beginAction(context, name, 'disk-online', { disk, local: true })('ok');
+  if (wasOffline) await recordSuccess(context, name, 'disk-online', { disk, local: true });
   return wasOffline;
 }
 
@@ -346,24 +356,26 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     const { number, role, zone, id, group, shard_bytes: shards } = each;
     const { path, state, errors, hasSpace } = diskCells(output, each);
     const voter = voters.find((other) => other.path === each.path);
-    const vote = !each.voter ? '-' : voter === undefined || voter.state === 'unknown' ? 'yes' : voter.state;
-    const known = [
-      each.size_bytes,
-      each.used_bytes,
-      role === 'data' && shards !== null ? each.reserve_bytes : null,
-      each.free_bytes,
-    ];
-    const [size, used, reserve, free] = hasSpace ? known.map(formatSize) : [];
-    const space = [
-      size,
-      used,
+    const voterState = voter === undefined || voter.state === 'unknown' ? 'yes' : voter.state;
+    const reserve = role === 'data' && shards !== null ? each.reserve_bytes : null;
+    const spaceCell = (bytes: number | null): string => formatSize(hasSpace ? bytes : null);
+    const row = [
+      number,
+      path,
+      state,
+      each.voter ? voterState : '-',
+      spaceCell(each.size_bytes),
+      spaceCell(each.used_bytes),
       formatSize(shards),
-      reserve,
+      spaceCell(reserve),
       formatSize(each.other_bytes),
-      free,
+      spaceCell(each.free_bytes),
       formatLevel(each.level),
+      errors,
+      zone,
+      id.slice(0, 8),
     ];
-    return [number, path, state, vote, ...space, errors, zone, id.slice(0, 8), ...(hasGroups ? [group] : [])];
+    return hasGroups ? [...row, group] : row;
   });
   const head = [
     'NUMBER',

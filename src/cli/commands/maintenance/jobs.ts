@@ -94,33 +94,36 @@ Examples:
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
 }).action(async ({ context, output, pool, remote, open }, { ifLeader, within, ...given }) => {
-  const options = within === undefined ? {} : { options: { within } };
+  const options = within === undefined ? undefined : { within };
   let watching = false;
   const attempt = (controls: Controls): Promise<void> =>
     open(async (client, opened) => {
-      const cluster = ifLeader && !watching ? (await requestStatus(client)).cluster : undefined;
-      if (cluster !== undefined && cluster.leader !== cluster.node) {
-        output.line(`Another node leads pool "${pool}", so nothing was done.`);
-        return output.result({ job: null, leader: cluster.leader });
+      if (ifLeader && !watching) {
+        const { cluster } = await requestStatus(client);
+        if (cluster !== undefined && cluster.leader !== cluster.node) {
+          output.line(`Another node leads pool "${pool}", so nothing was done.`);
+          return output.result({ job: null, leader: cluster.leader });
+        }
       }
+
       const waits = watching || waitsFor(controls, opened);
-      const onAccepted = (): boolean => (watching = waits);
-      await controlJob(
-        output,
-        client,
-        'scrub',
-        { ...controls, ...options, waits, follows: controls.watch, onAccepted },
-        async (answer) => {
-          printScrub(output, answer, !(await hidesNames(context, pool)));
-          output.line();
-          if (waits) await printSurvival(context, client);
-          return printHealth(output, await requestHealth(client));
-        },
-      );
+      const onAccepted = (): void => {
+        watching = waits;
+      };
+      const controlling = { ...controls, options, waits, follows: controls.watch, onAccepted };
+      await controlJob(output, client, 'scrub', controlling, async (answer) => {
+        const showsNames = !(await hidesNames(context, pool));
+        printScrub(output, answer, showsNames);
+        output.line();
+        if (waits) await printSurvival(context, client);
+        return printHealth(output, await requestHealth(client));
+      });
     });
   await attempt(given).catch(async (error: unknown) => {
     // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
-    if (!watching || remote || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, pool))) throw error;
+    if (!watching || remote || !isErrno(error, 'ECONNRESET')) throw error;
+    const wasReplaced = await nextDaemon(context, pool);
+    if (!wasReplaced) throw error;
     output.note('The daemon was replaced. The scrub continues.');
     await attempt({ status: true });
   });
@@ -131,7 +134,8 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
   const definition = await readDefinition(folders, name);
   const { lastMountpoint } = definition;
   const endMs = systemClock.monotonicMs() + NEXT_DAEMON_LIMIT_MS;
-  for (let waiting = true; waiting && systemClock.monotonicMs() < endMs;) {
+  let waiting = true;
+  while (waiting && systemClock.monotonicMs() < endMs) {
     await systemClock.sleep(NEXT_DAEMON_POLL_MS);
     waiting = lastMountpoint !== null && (await isWaitingMount(lastMountpoint, name).catch(orElse(false)));
     if (await withDaemon(folders, definition, (client) => client !== undefined)) return true;
@@ -145,7 +149,9 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
  */
 async function hidesNames({ folders, remote }: Context, name: string): Promise<boolean> {
   if (process.env.JOURNAL_STREAM === undefined || process.stdout.isTTY) return false;
-  return remote !== undefined || (await readDefinition(folders, name)).encryption !== undefined;
+  if (remote !== undefined) return true;
+  const { encryption } = await readDefinition(folders, name);
+  return encryption !== undefined;
 }
 
 function printScrub(output: Output, { job, history }: JobOf<'scrub'>, showsNames: boolean): void {
@@ -153,10 +159,13 @@ function printScrub(output: Output, { job, history }: JobOf<'scrub'>, showsNames
     output.line('This pool has never been scrubbed.');
   } else if (!isActive(job) && job.result !== null) {
     printResult(output, job.result, job.state === 'done', showsNames);
+  } else if (job.state === 'failed') {
+    output.line(`The last scrub failed: ${job.message ?? ''}`);
   } else if (!isActive(job)) {
-    output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
+    output.line('The last scrub was cancelled.');
   }
   if (history.length === 0) return;
+
   const rows = history.map(({ startedAt, finishedAt, doneBytes, doneItems, message, outcome, result }) => {
     const counts = [result?.badRecords, result?.missingRecords, result?.repairedRecords, result?.unreferencedRecords];
     return [
@@ -182,7 +191,8 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
   const { colours } = output;
   if (found.metadata !== undefined) printMetadata(output, found.metadata, ['damaged', 'unverified', 'repaired']);
   output.line(
-    `${plural(found.disks, 'disk')} read: ${formatBytes(found.bytes)} in ${plural(found.records, 'record')} of ${plural(found.segments, 'segment')}, every frame verified.`,
+    `${plural(found.disks, 'disk')} read: ${formatBytes(found.bytes)} in ` +
+      `${plural(found.records, 'record')} of ${plural(found.segments, 'segment')}, every frame verified.`,
   );
   const damaged = found.badRecords + found.missingRecords;
   if (damaged === 0) {
@@ -190,26 +200,27 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
       clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.',
     );
   } else {
-    const text = `${plural(found.badRecords, 'record was', 'records were')} damaged and ${found.missingRecords} missing; ${plural(found.repairedRecords, 'is', 'are')} repaired.`;
+    const text =
+      `${plural(found.badRecords, 'record was', 'records were')} damaged and ${found.missingRecords} missing; ` +
+      `${plural(found.repairedRecords, 'is', 'are')} repaired.`;
     output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));
   }
   // The result of a scrub by an earlier version has no such fields.
   if (found.comparedBlobs > 0) {
     output.line(
-      `Parity was compared with data in ${plural(found.comparedBlobs, 'blob')} without digests; ${plural(found.wrongShards, 'shard was', 'shards were')} identified as wrong.`,
+      `Parity was compared with data in ${plural(found.comparedBlobs, 'blob')} without digests; ` +
+        `${plural(found.wrongShards, 'shard was', 'shards were')} identified as wrong.`,
     );
   }
   if (found.inconsistentBlobs > 0) {
     output.line(
       colours.red(
-        `In ${plural(found.inconsistentBlobs, 'blob')} parity and data disagree beyond repair. These files may have wrong content:`,
+        `In ${plural(found.inconsistentBlobs, 'blob')} parity and data disagree beyond repair. ` +
+          'These files may have wrong content:',
       ),
     );
-    for (const path of showsNames
-      ? typedPaths(found.inconsistentFiles)
-      : ['(not shown, because the pool is encrypted)']) {
-      output.line(`  ${path}`);
-    }
+    const paths = showsNames ? typedPaths(found.inconsistentFiles) : ['(not shown, because the pool is encrypted)'];
+    for (const path of paths) output.line(`  ${path}`);
     output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
     output.line(
       'Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".',
@@ -217,7 +228,8 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
   }
   if (found.unreferencedRecords > 0) {
     output.line(
-      `${plural(found.unreferencedRecords, 'record belongs', 'records belong')} to no file. The space is freed once the daemon has confirmed that.`,
+      `${plural(found.unreferencedRecords, 'record belongs', 'records belong')} to no file. ` +
+        'The space is freed once the daemon has confirmed that.',
     );
   }
   if (found.strayBytes > 0) {
@@ -275,9 +287,13 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
  * allow it.
  */
 export async function removeRebuiltDisks({ output, remote }: Context, client: Client): Promise<string[]> {
+  if (remote) return [];
+  const { disks } = await requestStatus(client);
   const removed: string[] = [];
-  for (const disk of remote ? [] : (await requestStatus(client)).disks) {
-    if (disk.state === 'failed' && (await remove(client, output, disk))) {
+  for (const disk of disks) {
+    if (disk.state !== 'failed') continue;
+    const isGone = await remove(client, output, disk);
+    if (isGone) {
       removed.push(`Disk ${disk.number} (${disk.path}) has left the pool, because all of its shards are rebuilt.`);
     }
   }
@@ -286,7 +302,8 @@ export async function removeRebuiltDisks({ output, remote }: Context, client: Cl
 
 async function remove(client: Client, output: Output, { number }: DiskReport): Promise<boolean> {
   try {
-    return (await client.request({ verb: 'disk-remove', disk: String(number), force: false })).gone;
+    const { gone } = await client.request({ verb: 'disk-remove', disk: String(number), force: false });
+    return gone;
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     // ENOENT means that the daemon has removed the disk in the meantime.

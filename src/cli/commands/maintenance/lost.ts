@@ -31,7 +31,8 @@ export const lost = noun('lost', 'list the files that have lost data, and put it
 The list includes older versions, and files that only a snapshot has. It shows
 the damage that is known; "ostraka scrub" finds all of it.`,
   }).action(async ({ output, pool, read }, { givenUp = false, all = false }) => {
-    const { more, ...found } = await read((client) => (all ? allListed : listed)(client, givenUp));
+    const list = all ? allListed : listed;
+    const { more, ...found } = await read((client) => list(client, givenUp));
     const files = found.files.map((file) => ({ id: idText(file), path: pathText(file), bytes: file.bytes }));
     const rows = files.map(({ id, path, bytes }) => [id, formatBytes(bytes), path ?? '(no name)']);
     if (files.length === 0) output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
@@ -58,7 +59,9 @@ all damage is known. The exit code is 10 if files are left, which it names.`,
     examples: ['photos --from cloud', 'photos /records/tax.pdf /backup/tax.pdf'],
   }).action(
     async ({ context, output, pool, open, usage }, { unverified = false, from, file: named = '', ...given }) => {
-      if (from === undefined ? given.copy === undefined : named !== '') {
+      const hasNeither = from === undefined && given.copy === undefined;
+      const hasBoth = from !== undefined && named !== '';
+      if (hasNeither || hasBoth) {
         usage('give either a file and its copy, or --from');
       }
       if (from !== undefined) return fromBackup({ output, pool, open }, from, unverified);
@@ -68,9 +71,8 @@ all damage is known. The exit code is 10 if files are left, which it names.`,
         output.note('Comparing the copy with the file…');
         return client.request({ verb: 'lost-put-back', file, copy, unverified });
       });
-      output.line(
-        `Put back ${formatBytes(result.bytes)}, verified by: ${['size', 'readable bytes', ...result.verified_by].join(', ')}.`,
-      );
+      const checks = ['size', 'readable bytes', ...result.verified_by];
+      output.line(`Put back ${formatBytes(result.bytes)}, verified by: ${checks.join(', ')}.`);
       output.result({ pool, ...result });
     },
   ),
@@ -87,14 +89,15 @@ still be put back later. All disks must be online or replaced.`,
     if (!yes) throw needsConfirmation('What is left of the lost shards would be deleted permanently.');
     const total = { files: 0, bytes: 0 };
     await open(async (client) => {
-      for (let more = true; more;) {
+      for (;;) {
         const page =
           file === undefined ? await listed(client, false) : { files: [await findFile(client, file)], more: false };
         if (page.files.length === 0) return;
         output.note(`Saving what can be read of ${plural(page.files.length, 'file')}…`);
-        total.bytes += (await client.request({ verb: 'lost-give-up', files: page.files.map(idOf) })).bytes;
+        const { bytes } = await client.request({ verb: 'lost-give-up', files: page.files.map(idOf) });
+        total.bytes += bytes;
         total.files += page.files.length;
-        ({ more } = page);
+        if (!page.more) return;
       }
     });
     output.line(`Gave up ${formatBytes(total.bytes)} of ${plural(total.files, 'file')}.`);
@@ -125,13 +128,13 @@ async function fromBackup(
 
 async function allListed(client: Client, givenUp: boolean): Promise<LostList> {
   const files: ListedLoss[] = [];
-  for (let more = true; more;) {
+  for (;;) {
     const last = files.at(-1);
-    const page = await client.request({ verb: 'lost-list', givenUp, after: last && idOf(last) });
+    const after = last === undefined ? undefined : idOf(last);
+    const page = await client.request({ verb: 'lost-list', givenUp, after });
     files.push(...page.files);
-    ({ more } = page);
+    if (!page.more) return { files, more: false };
   }
-  return { files, more: false };
 }
 
 const idText = ({ ino, snapshot }: FileId): string => (snapshot === undefined ? String(ino) : `${ino}@${snapshot}`);
@@ -144,7 +147,8 @@ async function findFile(client: Client, text: string): Promise<FileId> {
   const [, ino, snapshot] = /^(\d{1,15})(?:@(\d{1,15}))?$/.exec(text) ?? [];
   if (ino !== undefined) return { ino: Number(ino), snapshot: snapshot === undefined ? undefined : Number(snapshot) };
   for (const givenUp of [false, true]) {
-    const file = (await allListed(client, givenUp)).files.find((each) => pathText(each) === text);
+    const { files } = await allListed(client, givenUp);
+    const file = files.find((each) => pathText(each) === text);
     if (file !== undefined) return idOf(file);
   }
   throw new OperatingError('ENOENT', `"${text}" is not among the files that have lost data`, {

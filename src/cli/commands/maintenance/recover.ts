@@ -83,36 +83,30 @@ For a cluster:
 
   ostraka recover big --etcd h4,h5,h6 --yes`,
   },
-).action(
-  async (
-    { context, folders, pool },
-    { fromSnapshot, fromIndexBackup = fromSnapshot, discardUnknown, yes = false, ...given },
-  ) => {
-    const definition = await findDefinition(folders, pool);
-    const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
-    if (hasOptions && definition !== undefined && definition.cluster === undefined) {
-      refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
+).action(async ({ context, folders, pool }, given) => {
+  const { discardUnknown, yes = false } = given;
+  const fromIndexBackup = given.fromIndexBackup ?? given.fromSnapshot;
+  const definition = await findDefinition(folders, pool);
+  const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
+  if (hasOptions && definition !== undefined && definition.cluster === undefined) {
+    refuse('EINVAL', `pool "${pool}" is not a cluster, so it takes neither --etcd nor --disk`);
+  }
+  if (hasOptions && (discardUnknown || fromIndexBackup !== undefined)) {
+    refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
+  }
+  if (discardUnknown) return discard(context, yes);
+  if (hasOptions || definition?.cluster !== undefined) {
+    if (fromIndexBackup === undefined) {
+      return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
     }
-    if (hasOptions && (discardUnknown || fromIndexBackup !== undefined)) {
-      refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
-    }
-    if (discardUnknown) return discard(context, yes);
-    if (hasOptions || definition?.cluster !== undefined) {
-      if (fromIndexBackup === undefined) {
-        return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
-      }
-      throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
-        hint: 'To return a partition to an index backup or export, use "ostraka index import".',
-      });
-    }
-    if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
-    return recoverFrom(
-      context,
-      fromIndexBackup === 'latest' ? { kind: 'latest' } : { kind: 'file', path: resolve(fromIndexBackup) },
-      yes,
-    );
-  },
-);
+    throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
+      hint: 'To return a partition to an index backup or export, use "ostraka index import".',
+    });
+  }
+  if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
+  if (fromIndexBackup === 'latest') return recoverFrom(context, { kind: 'latest' }, yes);
+  return recoverFrom(context, { kind: 'file', path: resolve(fromIndexBackup) }, yes);
+});
 
 async function discard({ context, folders, output, pool }: Session, yes: boolean): Promise<void> {
   const definition = await takePool(context);
@@ -154,9 +148,8 @@ async function withAccess<T>(
   const { folders } = context;
   const keys = await unlockToOpen(context, definition);
   if (definition.cluster === undefined) return work({ folders, definition, keys, log: quiet });
-  const lead = await (
-    await import('../../../cluster/node/partition/lead-offline.js')
-  ).leadDefinedPartition(folders, definition, keys, quiet);
+  const { leadDefinedPartition } = await import('../../../cluster/node/partition/lead-offline.js');
+  const lead = await leadDefinedPartition(folders, definition, keys, quiet);
   return work({ folders, definition, keys, log: quiet, environment: lead.environment }).finally(() => lead.release());
 }
 
@@ -200,16 +193,11 @@ async function recoverWith(context: Context, access: Access, source: RecoverySou
   }
   // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
   await refuseMountedPool(folders, await readDefinition(folders, name));
-  const report = await audited(
-    context,
-    name,
-    source.kind === 'import' ? 'index-import' : 'recover',
-    { source },
-    async (started) => {
-      await started();
-      return recovery.carryOut();
-    },
-  );
+  const operation = source.kind === 'import' ? 'index-import' : 'recover';
+  const report = await audited(context, name, operation, { source }, async (started) => {
+    await started();
+    return recovery.carryOut();
+  });
   await recovery.forget();
   await printReport(output, name, report, listPathOf(folders, name, keys));
   output.result(recoveryDocument(name, plan, report));
@@ -219,10 +207,20 @@ async function recoverWith(context: Context, access: Access, source: RecoverySou
 function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryReport | undefined): unknown {
   const { from, about, rows, voters, newVoters, warnings } = plan;
   const { created, position, epoch } = about;
-  const losses = { discardedChanges: plan.givenUp, affectedFiles: typedPaths(plan.givenUpPaths) };
   return {
     pool,
-    plan: { source: from, created, position, epoch, rows, voters, newVoters, ...losses, warnings },
+    plan: {
+      source: from,
+      created,
+      position,
+      epoch,
+      rows,
+      voters,
+      newVoters,
+      discardedChanges: plan.givenUp,
+      affectedFiles: typedPaths(plan.givenUpPaths),
+      warnings,
+    },
     result: resultDocument(report),
   };
 }
@@ -254,18 +252,21 @@ function printPlan(
   { from, about, rows, voters, newVoters, givenUp, givenUpPaths }: RecoveryPlan,
 ): void {
   output.line(
-    `The index comes from ${from}: ${plural(rows, 'row')}, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
+    `The index comes from ${from}: ` +
+      `${plural(rows, 'row')}, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
   );
   output.line('Current voters:');
   for (const voter of voters) output.line(`  ${voter}`);
   output.line('What may be lost:');
   output.line('  - all changes after that position: newer files will be missing, and deleted files will reappear;');
   output.line(
-    '  - data that has been freed since then: the affected files are listed at the end, and reading them fails with EIO.',
+    '  - data that has been freed since then: the affected files are listed at the end, ' +
+      'and reading them fails with EIO.',
   );
   if (givenUp > 0) {
     output.line(
-      `${plural(givenUp, 'known change')} will be discarded, starting with one that needs data from the missing disks. This affects:`,
+      `${plural(givenUp, 'known change')} will be discarded, ` +
+        'starting with one that needs data from the missing disks. This affects:',
     );
     for (const path of typedPaths(givenUpPaths.slice(0, SHOWN_FILES))) output.line(`  ${path}`);
     if (givenUpPaths.length > SHOWN_FILES) output.line(`  and ${givenUpPaths.length - SHOWN_FILES} more`);
@@ -298,7 +299,8 @@ async function printReport(
   output.line();
   output.line(colours.green(`Pool "${name}" can be mounted again.`));
   output.line(
-    `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
+    `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ` +
+      `${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
   );
   await printLosses(output, name, report, listPath);
   output.line(
@@ -316,7 +318,8 @@ async function printLosses(
   const { colours } = output;
   if (report.endangeredBlobs > 0) {
     output.line(
-      `${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; heal rebuilds them when the pool is mounted.`,
+      `${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; ` +
+        'heal rebuilds them when the pool is mounted.',
     );
   }
   if (report.waitingBlobs > 0) {
@@ -324,7 +327,9 @@ async function printLosses(
   }
   if (report.unknownBlobs > 0) {
     output.line(
-      `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown --yes`,
+      'Data that is newer than that index belongs to no file: ' +
+        `about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). ` +
+        `It is kept. To delete it, run: ostraka recover ${name} --discard-unknown --yes`,
     );
   }
   if (report.setAside !== undefined && report.setAside.length > 0) {
@@ -333,10 +338,12 @@ async function printLosses(
     );
   }
   if (report.lostBlobCount === 0) return output.line('No file has lost data.');
+
   const paths = typedPaths(report.lostFiles);
   output.line(
     colours.red(
-      `${plural(paths.length, 'file has', 'files have')} lost data (${plural(report.lostBlobCount, 'blob')}); reading it fails with EIO:`,
+      `${plural(paths.length, 'file has', 'files have')} lost data (${plural(report.lostBlobCount, 'blob')}); ` +
+        'reading it fails with EIO:',
     ),
   );
   for (const path of listPath === undefined ? paths : paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
@@ -392,7 +399,10 @@ async function recoverWithoutEtcd(
         log: () => undefined,
         progress: stepPrinter(output),
         unlock: async (definition, lists) => {
-          if (definition.encryption !== undefined) return (await unlockSlots(context, definition, lists)).keys;
+          if (definition.encryption !== undefined) {
+            const { keys } = await unlockSlots(context, definition, lists);
+            return keys;
+          }
           if (context.keyFile !== undefined) {
             refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);
           }
@@ -426,7 +436,8 @@ function describeSource(plan: PartitionPlan): string {
   if (kind === 'empty') return 'it has no checkpoint, so it will be empty';
   if (kind === 'etcd') return `the log in etcd, at ${position}`;
   if (kind === 'checkpoint') return `the checkpoint of ${taken ?? ''}, at ${position}`;
-  return `this machine's replica, at ${position}${taken === null ? '' : `, which is newer than the checkpoint of ${taken}`}`;
+  const replica = `this machine's replica, at ${position}`;
+  return taken === null ? replica : `${replica}, which is newer than the checkpoint of ${taken}`;
 }
 
 function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void {
@@ -438,16 +449,19 @@ function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void
     output.line(`Partition ${partition}: ${describeSource(plan)}.`);
     if (forked) {
       output.warning(
-        `partition ${partition} was led again before the rollback was noticed, and has two histories. The longer one is restored. ` +
-          `To list the checkpoints of both afterwards, run: ostraka index import ${plan.recovery.found.definition.name} checkpoint:`,
+        `partition ${partition} was led again before the rollback was noticed, and has two histories. ` +
+          'The longer one is restored. ' +
+          'To list the checkpoints of both afterwards, run: ' +
+          `ostraka index import ${plan.recovery.found.definition.name} checkpoint:`,
       );
     }
     if (missed !== undefined) {
+      const advice = rolledBack
+        ? 'Start it, and wait until "ostraka cluster status" shows it as halted.'
+        : 'Recover on that node.';
       output.warning(
-        `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. A node that holds its replica may ` +
-          (rolledBack
-            ? 'have that. Start it, and wait until "ostraka cluster status" shows it as halted.'
-            : 'have that. Recover on that node.'),
+        `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. ` +
+          `A node that holds its replica may have that. ${advice}`,
       );
     }
     for (const reason of plan.source.damaged) output.warning(`partition ${partition}: ${reason}`);
@@ -458,7 +472,8 @@ function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void
   }
   output.line('What may be lost:');
   output.line(
-    '  - all changes after these positions: newer objects, locks and users will be missing, and deleted ones will reappear;',
+    '  - all changes after these positions: ' +
+      'newer objects, locks and users will be missing, and deleted ones will reappear;',
   );
   output.line(
     '  - data that has been freed since then: the affected files are listed at the end, and reading them fails;',
@@ -497,7 +512,8 @@ async function printClusterReport(
   }
   output.line();
   output.line(
-    'Until you accept this state, nothing expires, and deleting older data frees no space. To accept it, stop all nodes and run:',
+    'Until you accept this state, nothing expires, and deleting older data frees no space. ' +
+      'To accept it, stop all nodes and run:',
   );
   for (const { recovery } of plans) {
     output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
@@ -508,13 +524,15 @@ async function printClusterReport(
       `Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`,
     );
     output.warning(
-      'the nodes, the alert receivers and the S3 settings, such as the block on public access, are those of the snapshot. Check them.',
+      'the nodes, the alert receivers and the S3 settings, ' +
+        'such as the block on public access, are those of the snapshot. Check them.',
     );
     return;
   }
   output.line(`Run "ostraka cluster join ${name}" again on every node. A host that runs does so by itself.`);
   output.warning(
-    'the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".',
+    'the S3 settings, such as the region and the block on public access, have their defaults. ' +
+      'Set them with "ostraka s3 enable".',
   );
   output.warning(
     'the cluster has no alert receivers. Repeat "ostraka alert add --all" and "ostraka snapshot schedule --all".',

@@ -84,20 +84,23 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     ],
   }).action(async ({ context, folders, output, pool }, { level, all, ...given }) => {
     const definition = await readDefinition(folders, pool);
-    const wanted = { ...(await targetOf(given)), smtp: await smtpOf(context, given) };
+    const target = await targetOf(given);
+    const smtp = await smtpOf(context, given);
+    const wanted = { ...target, smtp };
     checkTarget(wanted);
     if (wanted.type === 'command') await checkCommand(context, definition, wanted.target);
     const format = wanted.type === 'webhook' ? (given.format ?? formatFor(wanted.target)) : undefined;
-    const receiver = await (all ? addToCluster : addToPool)(context, { ...wanted, format, level });
-    output.line(
-      `Added receiver ${receiver.id}: ${receiver.type} ${receiver.receiver}${format ? `, format ${format}` : ''}`,
-    );
+    const add = all ? addToCluster : addToPool;
+    const receiver = await add(context, { ...wanted, format, level });
+
+    const formatText = format ? `, format ${format}` : '';
+    output.line(`Added receiver ${receiver.id}: ${receiver.type} ${receiver.receiver}${formatText}`);
     output.line(`Try it: ostraka alert test ${pool} ${receiver.id}${all ? ' --all' : ''}`);
     output.result(receiver);
   }),
   command('list', 'show the receivers, and whether alerts reach them', { span: 'own', takes: OWNER }).action(
     async ({ context, output }, given) => {
-      const all = await (given.all ? listOfCluster : listOfPool)(context);
+      const all = given.all ? await listOfCluster(context) : await listOfPool(context);
       const rows = all.map(
         ({ id, type, format, receiver, level, pending, failures, error, delivered_at: deliveredAt, dropped }) => {
           const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt)}`;
@@ -130,9 +133,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     await readDefinition(folders, pool);
     const receiver = all
       ? await withCluster(context, (client) => client.request({ verb: 'alert-remove-all', id }))
-      : receiverReport(
-          await audited(context, pool, 'alert-remove', { id }, () => changeReceivers(folders, pool, removing(id))),
-        );
+      : await removeFromPool(context, id);
     await storeOnDisks(context);
     output.line(`Removed receiver ${id}: ${receiver.type} ${receiver.receiver}`);
     output.result(receiver);
@@ -144,11 +145,12 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
 If the pool is running, its daemon sends the message, as it would an alert.
 With --all, every node sends one.`,
   }).action(async ({ context, output }, { id, all }) => {
-    const results = await (all ? testCluster : testPool)(context, id);
+    const results = all ? await testCluster(context, id) : await testPool(context, id);
     const { red, green } = output.colours;
     for (const { id: number, receiver, node, error } of results) {
       const outcome = error === null ? green('delivered') : red(`failed: ${error}`);
-      output.line(`Receiver ${number} (${receiver})${node === undefined ? '' : ` from ${node}`}: ${outcome}`);
+      const sender = node === undefined ? '' : ` from ${node}`;
+      output.line(`Receiver ${number} (${receiver})${sender}: ${outcome}`);
     }
     output.result(results);
     const failed = results.filter(({ error }) => error !== null).length;
@@ -164,11 +166,17 @@ Example:
   SERVICE_RESULT=watchdog ostraka alert service-ended photos`,
   }).action(async ({ folders, output, pool }, { deliver }) => {
     const log: Log = (_level, message) => output.warning(message);
-    const failed = !deliver && (process.env.SERVICE_RESULT ?? 'success') !== 'success';
-    const recorded =
-      failed && (await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log));
-    if (recorded && (await readReceivers(folders, pool)).length > 0) await startDelivery();
-    if (deliver) await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
+    const failed = (process.env.SERVICE_RESULT ?? 'success') !== 'success';
+    let recorded = false;
+    if (deliver) {
+      await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
+    } else if (failed) {
+      recorded = await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log);
+    }
+    if (recorded) {
+      const receivers = await readReceivers(folders, pool);
+      if (receivers.length > 0) await startDelivery();
+    }
     output.result({ recorded });
   }),
 ]);
@@ -194,16 +202,24 @@ async function addToPool({ context, folders, pool }: Session, wanted: NewReceive
   return receiverReport(receiver);
 }
 
+async function removeFromPool({ context, folders, pool }: Session, id: number): Promise<ReceiverReport> {
+  const remove = (): Promise<Receiver> => changeReceivers(folders, pool, removing(id));
+  const receiver = await audited(context, pool, 'alert-remove', { id }, remove);
+  return receiverReport(receiver);
+}
+
 /** The machine of a server may be replaced at any time. */
 async function storeOnDisks({ folders, pool, send }: Session): Promise<void> {
-  if ((await readDefinition(folders, pool)).server?.restored === true) await send({ verb: 'server-store' });
+  const { server } = await readDefinition(folders, pool);
+  if (server?.restored === true) await send({ verb: 'server-store' });
 }
 
 /** The receiver is added even if some nodes cannot use it yet. */
 function addToCluster({ context, output }: Session, wanted: NewReceiver): Promise<ReceiverReport> {
   return withCluster(context, async (client) => {
     const receiver = await client.request({ verb: 'alert-add-all', ...wanted });
-    output.warnings((await client.request({ verb: 'alert-list-all' })).missing.map(missingText));
+    const { missing } = await client.request({ verb: 'alert-list-all' });
+    output.warnings(missing.map(missingText));
     return receiver;
   });
 }
@@ -211,10 +227,8 @@ function addToCluster({ context, output }: Session, wanted: NewReceiver): Promis
 async function listOfPool({ context, folders, pool }: Session): Promise<Listed> {
   const state = await readEventState(folders, await readDefinition(folders, pool));
   await noteOwnPart(context);
-  return (await readReceivers(folders, pool)).map((receiver) => ({
-    ...receiverReport(receiver),
-    ...deliveryReport(state, receiver),
-  }));
+  const receivers = await readReceivers(folders, pool);
+  return receivers.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
 }
 
 async function listOfCluster({ context, output }: Session): Promise<Listed> {
@@ -228,9 +242,10 @@ async function testPool({ context, folders, pool }: Session, id: number | undefi
   if (results !== undefined) return results;
   const definition = await readDefinition(folders, pool);
   const { signal } = new AbortController();
-  return audited(context, pool, 'alert-test', { id }, async () =>
-    sendTest(chooseReceivers(await readReceivers(folders, pool), id), definition, 'unknown', signal),
-  );
+  return audited(context, pool, 'alert-test', { id }, async () => {
+    const receivers = await readReceivers(folders, pool);
+    return sendTest(chooseReceivers(receivers, id), definition, 'unknown', signal);
+  });
 }
 
 async function testCluster({ context, output }: Session, id: number | undefined): Promise<Tested> {
@@ -254,24 +269,25 @@ function parseId(text: string): number {
 }
 
 async function readUrl(file: string): Promise<string> {
-  const secret = await readSecretFile(file).catch((thrown: unknown) => {
-    const { code, message, path } = asOperatingError(thrown);
-    throw new OperatingError(code, message.replace('key file', 'webhook file'), { path });
-  });
+  const secret = await readSecretFile(file, 'the webhook file');
   return secret.reveal().toString().trim();
 }
+
+const mayExecute = (path: string): Promise<boolean> => access(path, constants.X_OK).then(() => true, orElse(false));
 
 async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinition, path: string): Promise<void> {
   const found = await stat(path).catch(ignoreFailure);
   const hint = 'Give the path of a program or script, without arguments.';
   if (found === undefined) throw new OperatingError('ENOENT', 'the command does not exist', { path, hint });
-  if (!found.isFile() || !(await access(path, constants.X_OK).then(() => true, orElse(false)))) {
+  if (!found.isFile() || !(await mayExecute(path))) {
     throw new OperatingError('EINVAL', 'the command is not an executable file', { path, hint });
   }
-  if (lastMountpoint !== null && (await realpath(path).catch(orElse(path))).startsWith(`${lastMountpoint}/`)) {
-    throw new OperatingError('EINVAL', 'the command is on the pool, so it could not report that the pool has failed', {
-      path,
-    });
+  if (lastMountpoint !== null) {
+    const real = await realpath(path).catch(orElse(path));
+    if (real.startsWith(`${lastMountpoint}/`)) {
+      const message = 'the command is on the pool, so it could not report that the pool has failed';
+      throw new OperatingError('EINVAL', message, { path });
+    }
   }
   if ((found.mode & 0o002) !== 0) {
     output.warning("any user can change this command, and it runs with the daemon's rights.");
@@ -299,7 +315,8 @@ function warnIfOld({ output, pool, remote }: Session): (error: unknown) => undef
   return (error) => {
     if (remote || !isErrno(error, 'EPROTO')) throw error;
     output.warning(
-      `the running daemon is of an earlier version, and sends no alerts to this receiver. Run "ostraka restart ${pool}".`,
+      `the running daemon is of an earlier version, and sends no alerts to this receiver. ` +
+        `Run "ostraka restart ${pool}".`,
     );
   };
 }

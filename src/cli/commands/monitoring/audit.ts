@@ -60,7 +60,8 @@ and time, or a duration before now. The setting audit-size limits the log.`,
   ],
 }).action(async ({ context, output, pool, remote }, { since, until, all, partition, ...given }) => {
   const now = nowMs();
-  const [sinceMs, untilMs] = [since, until].map((text) => (text === undefined ? undefined : parsePast(text, now)));
+  const sinceMs = since === undefined ? undefined : parsePast(since, now);
+  const untilMs = until === undefined ? undefined : parsePast(until, now);
   if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs) {
     refuse('EINVAL', '--since must be earlier than --until', 'A date without a time means the start of that day.');
   }
@@ -69,7 +70,8 @@ and time, or a duration before now. The setting audit-size limits the log.`,
     return withCluster(context, (client) => searchRemotely(output, clusterPages(output, client, partition), options));
   }
   await noteOwnPart(context);
-  await (remote ? searchRemotely(output, poolPages(remote(pool)), options) : searchFiles(context, pool, options));
+  if (remote) await searchRemotely(output, poolPages(remote(pool)), options);
+  else await searchFiles(context, pool, options);
 });
 
 function addressMatcher(text: string): (address: string) => boolean {
@@ -148,21 +150,10 @@ function clusterPages(
 
 /** The daemon tests the conditions that it knows, and the command the others. */
 async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, options: SearchOptions): Promise<void> {
-  const {
-    sinceMs,
-    untilMs = Infinity,
-    user,
-    accessKey,
-    bucket,
-    prefix,
-    operation,
-    denied,
-    failed,
-    admin,
-    last = Infinity,
-  } = options;
+  const { user, accessKey, bucket, prefix, operation, denied, failed, admin } = options;
+  const { sinceMs, untilMs = Infinity, last = Infinity } = options;
   const filter = {
-    sinceMs: sinceMs && Math.max(0, Math.ceil(sinceMs)),
+    sinceMs: sinceMs === undefined ? undefined : Math.max(0, Math.ceil(sinceMs)),
     user,
     accessKey,
     bucket,
@@ -174,7 +165,8 @@ async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, opti
   };
   const found: FoundLine[] = [];
   let hasGaps = false;
-  for (let from: Cursor | null | undefined; from !== null && found.length < last;) {
+  let from: Cursor | null | undefined;
+  while (from !== null && found.length < last) {
     const page: Page<Cursor> = await pages(filter, from);
     found.push(...page.items.filter((line) => Date.parse(line.time) < untilMs && matches(options, line)));
     if (found.length > REMOTE_LINES_MAX) {
@@ -184,6 +176,7 @@ async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, opti
     hasGaps = hasGaps || page.has_gaps;
     if (from !== null) output.progress('searching', { details: [plural(found.length, 'line')] });
   }
+
   const lines = found.slice(0, last).reverse();
   output.jsonItems(lines, 0, true);
   output.lines(lines.flatMap(describe));
@@ -213,7 +206,9 @@ function describe(line: FoundLine & { readonly node?: unknown; readonly partitio
     word(line.address ?? (line.kind === 'admin' ? 'local' : undefined)),
     word(line.user ?? line.uid),
     word(line.operation ?? line.method),
-    ...(typeof bucket === 'string' ? [word(typeof key === 'string' ? `${bucket}/${key}` : bucket)] : []),
+  ];
+  if (typeof bucket === 'string') columns.push(word(typeof key === 'string' ? `${bucket}/${key}` : bucket));
+  columns.push(
     ...labelled({ sudo_user: line.sudo_user, claimed_key: line.claimed_key, role, version, source }),
     ...labelled(fieldsOf(line.details)),
     ...labelled({
@@ -225,9 +220,8 @@ function describe(line: FoundLine & { readonly node?: unknown; readonly partitio
       node: line.node,
       partition: line.partition,
     }),
-  ];
-  return [
-    columns.join(' '),
-    ...deletionsOf(line).map(({ key: deleted, ...rest }) => `    ${[word(deleted), ...labelled(rest)].join(' ')}`),
-  ];
+  );
+
+  const deletions = deletionsOf(line).map(({ key: deleted, ...rest }) => [word(deleted), ...labelled(rest)].join(' '));
+  return [columns.join(' '), ...deletions.map((text) => `    ${text}`)];
 }

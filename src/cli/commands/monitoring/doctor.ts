@@ -11,7 +11,8 @@ import { POOL, repeated } from '../../shared/parameters.js';
 function printPoint(output: Output, { id, state, message, command, partition }: Point): void {
   const { red, green, yellow, cyan } = output.colours;
   const colour = { open: red, covered: green, dismissed: yellow }[state];
-  output.line(`  ${colour(state)} (${id}${partition === undefined ? '' : `, partition ${partition}`})`);
+  const place = partition === undefined ? '' : `, partition ${partition}`;
+  output.line(`  ${colour(state)} (${id}${place})`);
   output.paragraph(message, 4);
   if (state === 'open' && command !== null) output.line(`    ${cyan(command)}`);
 }
@@ -26,7 +27,8 @@ export function printDoctor(output: Output, pool: string, { points, open }: Doct
   }
   const dismissed = points.filter(({ state }) => state === 'dismissed').length;
   if (open === 0) {
-    output.line(`No point is open${dismissed === 0 ? '' : `, and ${plural(dismissed, 'is', 'are')} dismissed`}.`);
+    const others = dismissed === 0 ? '' : `, and ${plural(dismissed, 'is', 'are')} dismissed`;
+    output.line(`No point is open${others}.`);
   } else {
     output.line(
       `${plural(open, 'point is', 'points are')} open. To accept one as it is: ostraka doctor ${pool} --dismiss POINT`,
@@ -60,6 +62,8 @@ option has changed one.`,
         }
         throw thrown;
       });
+
+      // A cluster answers for all partitions. NAME.N selects the points of one, if the answer has such a partition.
       const named = /\.(\d+)$/.exec(pool)?.[1] ?? (partitions === 'one' ? 0 : undefined);
       const partition = answer.points.find((point) => point.partition === Number(named))?.partition;
       const own = (): Point[] =>

@@ -46,13 +46,8 @@ The pool need not be running. "ostraka alert" delivers events as they happen.`,
     );
   }
   await noteOwnPart(context);
-  await show(
-    output,
-    remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool),
-    last,
-    follow,
-    FOLLOW_POLL_MS,
-  );
+  const next = remote ? askedEvents(remote(pool)) : await storedEvents(folders, pool);
+  await show(output, next, last, follow, FOLLOW_POLL_MS);
 });
 
 async function show(output: Output, next: NewEvents, last: number, follow: boolean, pollMs: number): Promise<void> {
@@ -61,9 +56,10 @@ async function show(output: Output, next: NewEvents, last: number, follow: boole
   if (!follow && output.wantsJson) return output.json(shown);
   if (!follow && all.length === 0) return output.line('No events have been recorded.');
   for (const event of shown) print(output, event);
-  for (; follow && !output.readerGone; await systemClock.sleep(pollMs)) {
+  while (follow && !output.readerGone) {
     for (const event of await next()) print(output, event);
     await output.drained();
+    await systemClock.sleep(pollMs);
   }
 }
 
@@ -72,7 +68,8 @@ type NewEvents = () => Promise<readonly EventReport[]>;
 
 async function storedEvents(folders: Folders, name: string): Promise<NewEvents> {
   const pool = await readDefinition(folders, name);
-  let [version, known]: [string, Awaited<ReturnType<typeof readEventState>>?] = [''];
+  let version = '';
+  let known: Awaited<ReturnType<typeof readEventState>> | undefined;
   return async () => {
     const found = await stat(eventFile(folders, pool)).catch(ignoreFailure);
     // This ends the command if the pool was destroyed.
@@ -93,7 +90,9 @@ function askedEvents(client: Client): NewEvents {
   const next: NewEvents = async () => {
     const { items } = await client.request({ verb: 'events', after });
     after = items.at(-1)?.id ?? after;
-    return items.length < EVENT_PAGE_MAX ? items : [...items, ...(await next())];
+    if (items.length < EVENT_PAGE_MAX) return items;
+    const later = await next();
+    return [...items, ...later];
   };
   return next;
 }
@@ -107,7 +106,9 @@ function clusterEvents(output: Output, client: Client, partition: number | undef
     const { items, ...rest } = await client.request({ verb: 'events-all', partition, after: known.next });
     warnOfMissing(output, rest.missing.filter(isNew));
     known = rest;
-    return items.length < EVENT_PAGE_MAX ? items : [...items, ...(await next())];
+    if (items.length < EVENT_PAGE_MAX) return items;
+    const later = await next();
+    return [...items, ...later];
   };
   return next;
 }
@@ -115,8 +116,9 @@ function clusterEvents(output: Output, client: Client, partition: number | undef
 function print(output: Output, event: EventReport | (EventReport & Place)): void {
   const { red, yellow, green } = output.colours;
   const { time, severity, message, resolves } = event;
-  const [colour, word] =
-    resolves !== null ? [green, 'resolved'] : [{ info: String, warning: yellow, critical: red }[severity], severity];
+  const word = resolves === null ? severity : 'resolved';
+  const colours = { info: (text: string) => text, warning: yellow, critical: red, resolved: green };
+  const colour = colours[word];
   const place = 'node' in event ? `${placeText(event)}: ` : '';
   if (output.wantsJson) output.jsonLine(event);
   else output.line(`${formatTime(time)}  ${colour(word.padEnd(SEVERITY_COLUMNS))}  ${place}${message}`);

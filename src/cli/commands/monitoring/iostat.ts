@@ -64,22 +64,30 @@ With --json and an interval, each report is one line.`,
 );
 
 /** The first word is the interval if it begins like a number and no pool has that name. */
-async function scheduleOf({ folders, remote }: Context, words: readonly string[]): Promise<Schedule> {
+async function namesPool({ folders, remote }: Context, word: string): Promise<boolean> {
+  if (!/^\d/.test(word)) return true;
+  if (remote || !isPoolName(word)) return false;
+  return exists(definitionPath(folders, word));
+}
+
+async function scheduleOf(context: Context, words: readonly string[]): Promise<Schedule> {
+  const { folders, remote } = context;
   const [first] = words;
-  const isPool =
-    first !== undefined &&
-    (!/^\d/.test(first) || (!remote && isPoolName(first) && (await exists(definitionPath(folders, first)))));
+  const isPool = first !== undefined && (await namesPool(context, first));
   const [interval, times, surplus] = isPool ? words.slice(1) : words;
   const pool = isPool ? first : undefined;
   if (interval === undefined) return { pool, intervalMs: 0, count: 1 };
+
   const intervalMs = parseDuration(interval);
   if (remote && surplus !== undefined) refuse('EINVAL', 'give at most a pool, an interval and a count');
   if (!remote && (surplus !== undefined || (intervalMs === undefined && !isPool))) {
+    // The word was meant as a pool after all, and this reports that there is no such pool.
     await readDefinition(folders, interval);
   }
   if (intervalMs === undefined || intervalMs < INTERVAL_MS_MIN || intervalMs > INTERVAL_MS_MAX) {
     refuse('EINVAL', `"${interval}" is not a valid interval`, 'Give a time from 100ms to 1d, such as 5 or 1min.');
   }
+
   const count = times === undefined ? Infinity : parseCount(times);
   if (count === undefined || count < 1) {
     refuse('EINVAL', `"${times ?? ''}" is not a valid count`, 'Give a whole number, 1 or more.');
@@ -91,8 +99,15 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
   const { output } = context;
   const previous = new Map<string, TrafficSample>();
   const warned = new Set<string>();
-  const names =
-    pool !== undefined ? [pool] : context.remote && (await allPools(context, true)).map((each) => each.pool);
+  // The pools of this machine are listed again for each report.
+  let names: string[] | undefined;
+  if (pool !== undefined) {
+    names = [pool];
+  } else if (context.remote) {
+    const served = await allPools(context, true);
+    names = served.map((each) => each.pool);
+  }
+
   let dueMs = systemClock.monotonicMs();
   for (let done = 0; done < count && !output.readerGone; done++) {
     if (done > 0) await systemClock.sleep(Math.max(0, dueMs - systemClock.monotonicMs()));
@@ -163,7 +178,7 @@ function print(output: Output, reports: readonly TrafficReport[], first: boolean
   for (const [index, { pool, seconds, since_start: sinceStart, front_end: frontEnd, disks }] of reports.entries()) {
     if (!first || index > 0) output.line();
     const period = seconds < 10 ? `${seconds.toFixed(1)} s` : formatDuration(seconds);
-    output.line(`${pool}: ${sinceStart ? `the ${period} since its daemon started` : `the last ${period}`}`);
+    output.line(sinceStart ? `${pool}: the ${period} since its daemon started` : `${pool}: the last ${period}`);
     const rows = disks.map((disk) => [
       `${disk.number} ${disk.present ? shortPath(disk.path) : '(offline)'}`,
       ...cells(disk),

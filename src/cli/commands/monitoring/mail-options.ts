@@ -19,25 +19,32 @@ export const MAIL = {
 
 const SUBMISSION_PORT = 587;
 const TLS_PORT = 465;
+/** [smtp[s]://][USER@]HOST[:PORT][/] */
+const SERVER_PATTERN = /^(?:(smtps?):\/\/)?(?:(.+)@)?(\[.+\]|[^:@/]+)(?::(\d{1,5}))?\/?$/i;
+
+function defaultSecurity({ host, port }: Pick<SmtpServer, 'host' | 'port'>): SmtpServer['security'] {
+  if (port === TLS_PORT) return 'tls';
+  return isOwnMachine(host) ? 'none' : 'starttls';
+}
 
 /** No message quotes the text, which may hold a password. @throws OperatingError EINVAL */
 export function parseSmtpServer(text: string, security?: SmtpServer['security']): SmtpServer {
-  const [, scheme, user, host, port] =
-    /^(?:(smtps?):\/\/)?(?:(.+)@)?(\[.+\]|[^:@/]+)(?::(\d{1,5}))?\/?$/i.exec(text.trim()) ?? [];
+  const [, scheme, user, host, port] = SERVER_PATTERN.exec(text.trim()) ?? [];
   if (user?.includes(':') === true) {
     refuse('EINVAL', 'other users could see a password in --smtp', 'Give it with --smtp-password-file.');
   }
   const isTls = security === 'tls' || scheme?.toLowerCase() === 'smtps';
+  const defaultPort = isTls ? TLS_PORT : SUBMISSION_PORT;
   let address: Pick<SmtpServer, 'host' | 'port'> | undefined;
   try {
-    address = host === undefined ? undefined : parseListen(`${host}:${port ?? (isTls ? TLS_PORT : SUBMISSION_PORT)}`);
+    if (host !== undefined) address = parseListen(`${host}:${port ?? defaultPort}`);
   } catch (thrown) {
     if (!isErrno(thrown, 'EINVAL')) throw thrown;
   }
   if (address === undefined || address.port === 0) {
     refuse('EINVAL', 'the value of --smtp is not valid', 'Give [USER@]HOST[:PORT].');
   }
-  const usual = isTls || address.port === TLS_PORT ? 'tls' : isOwnMachine(address.host) ? 'none' : 'starttls';
+  const usual = isTls ? 'tls' : defaultSecurity(address);
   return { ...address, security: security ?? usual, user: scheme === undefined ? user : user?.replaceAll('%40', '@') };
 }
 
@@ -45,7 +52,8 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
 export async function smtpOf(context: KeyContext, given: Given<typeof MAIL>): Promise<SmtpServer | undefined> {
   const { smtp, smtpPasswordFile: file, smtpSecurity, mailFrom: from } = given;
   if (smtp === undefined) {
-    return (file ?? smtpSecurity ?? from) === undefined ? undefined : refuse('EINVAL', 'this option needs --smtp');
+    if ((file ?? smtpSecurity ?? from) !== undefined) refuse('EINVAL', 'this option needs --smtp');
+    return undefined;
   }
   const server = parseSmtpServer(smtp, smtpSecurity);
   const hasAccount = (server.user ?? file) !== undefined;

@@ -60,16 +60,18 @@ It is 7 for any other health, and if no pool is known.`,
     else if (whole.partitions.some(({ error }) => error !== null)) process.exitCode = exitCodes.failed.code;
     return output.wantsJson ? output.json(whole) : printCluster(output, whole);
   }
+
   // With --check, a cluster or another machine that gives no answer counts as unhealthy.
-  const mayBeDown =
-    check && pool !== undefined && !remote
-      ? (await readDefinition(folders, pool)).cluster !== undefined
-      : check && remote !== undefined;
+  let mayBeDown = check && remote !== undefined;
+  if (check && pool !== undefined && remote === undefined) {
+    const definition = await readDefinition(folders, pool);
+    mayBeDown = definition.cluster !== undefined;
+  }
   const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
   const reports = await fetched.catch(failsCheck(mayBeDown));
-  if (check && !(reports.length > 0 && reports.every(({ health }) => health === 'good'))) {
-    process.exitCode ??= exitCodes.found.code;
-  }
+  const areAllGood = reports.length > 0 && reports.every(({ health }) => health === 'good');
+  if (check && !areAllGood) process.exitCode ??= exitCodes.found.code;
+
   output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
   if (output.wantsJson) return;
   if (reports.length === 0) output.paragraph(`No pools are defined. ${NO_POOLS}`);
@@ -78,6 +80,7 @@ It is 7 for any other health, and if no pool is known.`,
     print(output, report);
     if (verbose) printFrontEnd(output, report.front_end);
   }
+
   // The exit code of a check is that of partition 0 alone, so a check shows no other.
   const cluster = check ? undefined : reports[0]?.cluster;
   if (cluster === undefined || cluster.name !== pool || cluster.partitions === 1) return;
@@ -110,7 +113,8 @@ export const list = remoteCommand('list', 'show the pools known on this machine,
   takes: {},
   examples: [''],
 }).action(async ({ context, folders, output }) => {
-  const pools = (await allPools(context, false)).map(({ pool, state, work, code, disks, mountpoint, s3, health }) => {
+  const reports = await allPools(context, false);
+  const pools = reports.map(({ pool, state, work, code, disks, mountpoint, s3, health }) => {
     const data = disks.filter(({ role }) => role === 'data');
     return { pool, state, work, code, disks: data.length, mountpoint, endpoint: s3?.endpoint ?? null, health };
   });
@@ -145,6 +149,11 @@ function stateText(report: StatusReport): string {
   return workText(report);
 }
 
+function notRunningText(listen: string, error: string | null = null): string {
+  const text = `enabled for ${listen}, not running`;
+  return error === null ? text : `${text}: ${error}`;
+}
+
 function print(output: Output, report: StatusReport): void {
   const { colours } = output;
   const { cluster, s3, console: web, log, classes, messages } = report;
@@ -157,12 +166,14 @@ function print(output: Output, report: StatusReport): void {
       `${cluster.name}, partition ${cluster.partition} of ${cluster.partitions}, led by ${cluster.leader ?? 'no node'}`,
     code: report.code,
     encrypted: report.encrypted && 'yes',
-    ...(s3 && s3Fields(s3)),
-    console: web && (web.url ?? `enabled for ${web.listen}, not running${web.error === null ? '' : `: ${web.error}`}`),
   });
+  if (s3) output.fields(s3Fields(s3));
+  if (web) output.field('console', web.url ?? notRunningText(web.listen, web.error));
   if (log !== null) {
     output.fields({
-      space: `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
+      space:
+        `${formatBytes(report.used_bytes)} used, ` +
+        `${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
       usage: report.space && spaceUseText(report.space),
       compression: compressionText(report),
       dedup: dedupText(report),
@@ -186,6 +197,7 @@ function print(output: Output, report: StatusReport): void {
     output.line();
   }
   printDisks(output, report);
+  // This only keeps the same text from being printed twice.
   const unreported = report.disks.filter(
     ({ reason }) => reason !== null && !messages.some((message) => message.includes(reason)),
   );
@@ -197,39 +209,25 @@ function print(output: Output, report: StatusReport): void {
   for (const line of footer) output.paragraph(line);
 }
 
+function voteText({ colours }: Output, state: string | undefined): string | undefined {
+  if (state === undefined) return undefined;
+  if (state === 'unknown') return 'yes';
+  return state === 'online' ? colours.green(state) : colours.red(state);
+}
+
 function printDisks(output: Output, { disks, voters, log }: StatusReport): void {
   const hasGroups = disks.some(({ group }) => group);
   const rows = disks.map((disk) => {
     const { path, state, errors, hasSpace } = diskCells(output, disk);
     const voter = voters.find((each) => each.path === disk.path)?.state;
-    const vote = voter === 'unknown' ? 'yes' : voter && output.colours[voter === 'online' ? 'green' : 'red'](voter);
+    const vote = voteText(output, voter);
     const used = hasSpace && disk.role === 'data' && log !== null ? disk.used_bytes : null;
     const sizes = [used, disk.shard_bytes, hasSpace ? disk.free_bytes : null].map(formatSize);
-    return [
-      disk.number,
-      path,
-      state,
-      ...sizes,
-      formatLevel(disk.level),
-      errors,
-      vote,
-      disk.zone,
-      ...(hasGroups ? [disk.group] : []),
-    ];
+    const row = [disk.number, path, state, ...sizes, formatLevel(disk.level), errors, vote, disk.zone];
+    return hasGroups ? [...row, disk.group] : row;
   });
-  const head = present(
-    '#',
-    'DISK',
-    'STATE',
-    'USED',
-    'SHARDS',
-    'FREE',
-    'LEVEL',
-    'ERRORS',
-    'VOTER',
-    'ZONE',
-    hasGroups && 'GROUP',
-  );
+  const head = ['#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE'];
+  if (hasGroups) head.push('GROUP');
   output.table(head, rows, [0, 3, 4, 5, 6, 7]);
 }
 
@@ -253,16 +251,12 @@ export function s3Fields({
   workers,
 }: S3Report): Labelled {
   const defaults = resolveLimits();
+  const changedLimits = LIMIT_NAMES.filter((name) => limits[name] !== defaults[name]);
   return {
-    s3: endpoint ?? `enabled for ${listen}, not running`,
-    websites:
-      website &&
-      (website.sites ??
-        `enabled for ${website.listen}, not running${website.error === null ? '' : `: ${website.error}`}`),
+    s3: endpoint ?? notRunningText(listen),
+    websites: website && (website.sites ?? notRunningText(website.listen, website.error)),
     's3 compat': compat,
-    's3 limits': countsText(
-      LIMIT_NAMES.filter((name) => limits[name] !== defaults[name]).map((name) => [name, limits[name]]),
-    ),
+    's3 limits': countsText(changedLimits.map((name) => [name, limits[name]])),
     's3 proxies': proxies.length > 0 && proxies.join(', '),
     's3 load': load && `${plural(load.connections, 'connection')}, ${plural(load.requests, 'request')} in flight`,
     's3 workers': workers && workersText(workers),
@@ -288,7 +282,8 @@ function dedupText({ dedup, jobs }: StatusReport): string | undefined {
     job !== undefined && isActive(job) && `current run: ${describeJob(jobOf(job))}`,
     job?.state === 'failed' && `the last run failed: ${job.message ?? ''}`,
   );
-  return enabled || parts.length > 0 ? [enabled ? 'on' : 'off', ...parts].join('; ') : undefined;
+  if (!enabled && parts.length === 0) return undefined;
+  return [enabled ? 'on' : 'off', ...parts].join('; ');
 }
 
 function quotasText({ quotas, pool }: StatusReport): string | undefined {
@@ -345,9 +340,12 @@ const BARS = ' ▁▂▃▄▅▆▇█';
  */
 export function histogramText(histogram: readonly number[]): string {
   const most = Math.max(...histogram, 1);
-  return histogram
-    .map((count) => BARS[count === 0 ? 0 : Math.max(1, Math.round((count / most) * (BARS.length - 1)))])
-    .join('');
+  const bars = histogram.map((count) => {
+    if (count === 0) return BARS[0];
+    const height = Math.round((count / most) * (BARS.length - 1));
+    return BARS[Math.max(1, height)];
+  });
+  return bars.join('');
 }
 
 /** Prints what `--verbose` adds: the FUSE connection, and the count and latency of each operation. */
@@ -376,12 +374,11 @@ function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): void {
     refused: refused > 0 && output.colours.red(`${plural(refused, 'message')} to the kernel, which is a bug`),
   });
   output.line();
-  const rows = [...frontEnd.operations, { ...frontEnd.loop_delay, operation: 'event loop delay', failures: null }].map(
-    (each) => {
-      const durations = [each.p50_us, each.p99_us, each.max_us].map(formatMicroseconds);
-      return [each.operation, each.count, each.failures, ...durations, histogramText(each.histogram)];
-    },
-  );
+  const loopDelay = { ...frontEnd.loop_delay, operation: 'event loop delay', failures: null };
+  const rows = [...frontEnd.operations, loopDelay].map((each) => {
+    const durations = [each.p50_us, each.p99_us, each.max_us].map(formatMicroseconds);
+    return [each.operation, each.count, each.failures, ...durations, histogramText(each.histogram)];
+  });
   output.table(
     ['OPERATION', 'COUNT', 'FAILED', 'P50', 'P99', 'LONGEST', 'HISTOGRAM (1, 2, 4 … µs)'],
     rows,

@@ -26,6 +26,7 @@ date is in doubt. "ostraka status" judges the health.`,
     at === null ? '-' : formatTime(at),
   ]);
   for (const reason of new Set(items.flatMap((task) => task.reason ?? []))) {
-    output.paragraph(`${items.flatMap((task) => (task.reason === reason ? task.name : [])).join(', ')}: ${reason}`);
+    const names = items.filter((task) => task.reason === reason).map((task) => task.name);
+    output.paragraph(`${names.join(', ')}: ${reason}`);
   }
 });

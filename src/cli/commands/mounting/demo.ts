@@ -69,14 +69,18 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
   const link = await prepare(context, 'the console', (client) => startConsole(client, consolePort));
   const ostraka = `${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka`;
   const { bold, cyan } = output.colours;
-  const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord);
+  const secondDisk = disks[1] ?? '';
+  const drive = shellWord(mountpoint);
+  const disk = shellWord(secondDisk);
+  const away = shellWord(`${secondDisk}.gone`);
   const suggest = (...commands: string[]): void => output.lines(commands.map((text) => `    ${cyan(text)}`));
   output.line();
   output.paragraph(
     bold(`Pool "${DEMO}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`),
   );
   output.paragraph(
-    'This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.',
+    'This demo does not protect your data: its six directories share one disk. ' +
+      'In a real pool, put each on its own disk.',
   );
   output.line();
   if (link !== undefined) {
@@ -122,12 +126,12 @@ async function prepare<T>(
   what: string,
   start: (client: Client) => Promise<T>,
 ): Promise<T | undefined> {
-  const warn = (error: unknown): undefined =>
-    void output.warning(`${what} could not be set up: ${asOperatingError(error).message}`);
-  return closing(
-    await ControlClient.connect(poolPaths(folders, DEMO).socket),
-    (client) => client && start(client).catch(warn),
-  );
+  const warn = (error: unknown): undefined => {
+    output.warning(`${what} could not be set up: ${asOperatingError(error).message}`);
+  };
+  const client = await ControlClient.connect(poolPaths(folders, DEMO).socket);
+  if (client === undefined) return undefined;
+  return closing(client, () => start(client).catch(warn));
 }
 
 /** Starts a server on `port` or, if that is taken, on a port that the kernel chooses. */
@@ -143,13 +147,14 @@ async function startS3(
   client: Client,
   port: number,
 ): Promise<{ server: S3Report | null; key: NewKeyReport; bucket: BucketReport }> {
+  const status = await requestStatus(client);
   const server =
-    (await requestStatus(client)).s3 ??
-    (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
+    status.s3 ?? (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
   // The secret of an earlier key cannot be shown again.
   for (const { user, access_key: id } of await allPages(client, 'key-list')) {
     if (user === DEMO) await client.request({ verb: 'key-delete', id });
   }
+
   const key = await client.request({
     verb: 'key-create',
     user: DEMO,
@@ -157,16 +162,20 @@ async function startS3(
     uid: ownUid(),
     gid: process.getegid?.(),
   });
-  const found = (await allPages(client, 'bucket-list')).find((each) => each.bucket === DEMO);
-  return { server, key, bucket: found ?? (await client.request({ verb: 'bucket-create', name: DEMO, owner: DEMO })) };
+  const buckets = await allPages(client, 'bucket-list');
+  let bucket = buckets.find((each) => each.bucket === DEMO);
+  bucket ??= await client.request({ verb: 'bucket-create', name: DEMO, owner: DEMO });
+  return { server, key, bucket };
 }
 
 /** Returns a sign-in link. */
 async function startConsole(client: Client, port: number): Promise<string> {
-  if ((await requestStatus(client)).console === null) {
+  const status = await requestStatus(client);
+  if (status.console === null) {
     await onFreePort(port, (at) => client.request({ verb: 'console', settings: consoleSettings(at) }));
   }
-  return (await client.request({ verb: 'console-login' })).url;
+  const { url } = await client.request({ verb: 'console-login' });
+  return url;
 }
 
 function parent(disks: readonly string[]): string {

@@ -43,7 +43,9 @@ export async function installHelpers(folder: string): Promise<string[]> {
       });
     }
     const what = verb === 'mount-helper' ? 'mount(8) and fstab(5)' : 'umount(8)';
-    const text = `#!/bin/sh\n${MARK}: the helper for ${what}. "ostraka install-helper --remove" removes it.\nexec ${ownCommand().map(shellWord).join(' ')} ${verb} "$@"\n`;
+    const ostraka = ownCommand().map(shellWord).join(' ');
+    const comment = `${MARK}: the helper for ${what}. "ostraka install-helper --remove" removes it.`;
+    const text = `#!/bin/sh\n${comment}\nexec ${ostraka} ${verb} "$@"\n`;
     await replaceFile(path, text, 0o755);
     paths.push(path);
   }
@@ -91,7 +93,8 @@ Example:
   if ((await ownerOf(join(folder, 'mount.ostraka'))) === 'package') {
     output.note(`The helpers in ${folder} belong to the Debian package, and stay as they are.`);
   }
-  const [removed, written] = remove ? [await removeHelpers(folder), []] : [[], await installHelpers(folder)];
+  const removed = remove ? await removeHelpers(folder) : [];
+  const written = remove ? [] : await installHelpers(folder);
   output.lines([...removed.map((path) => `removed ${path}`), ...written.map((path) => `wrote ${path}`)]);
   output.result({ written, removed });
 });

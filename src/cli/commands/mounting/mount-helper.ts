@@ -51,8 +51,10 @@ async function asMountProgram({ output }: Context, work: () => Promise<void>): P
 
 /** mount(8) turns the pool's name into a path if its working directory contains a file of that name. */
 async function poolOf({ folders }: Context, source: string): Promise<string> {
+  if (!source.includes('/')) return source;
   const last = basename(source);
-  return source.includes('/') && (await definedPools(folders)).includes(last) ? last : source;
+  const pools = await definedPools(folders);
+  return pools.includes(last) ? last : source;
 }
 
 /**
@@ -76,23 +78,21 @@ async function remount(
   }
   output.warnings(mountOptionWarnings(names.filter(isKnownMountOption), { root: mayMount(), byMount8: true }));
   // A remount clears every flag that is not listed.
-  const flags = (await mountsAt(directory)).at(-1)?.flags.split(',');
+  const mounts = await mountsAt(directory);
+  const flags = mounts.at(-1)?.flags.split(',');
   const kept = ['nosuid', 'nodev'].filter((flag) => flags?.includes(flag) !== false);
-  await runProgram('mount', [
-    '-i',
-    '--options-mode',
-    'ignore',
-    '-o',
-    ['remount', ...kept, ...changed].join(','),
-    resolve(directory),
-  ]);
+  const options = ['remount', ...kept, ...changed].join(',');
+  await runProgram('mount', ['-i', '--options-mode', 'ignore', '-o', options, resolve(directory)]);
 }
 
 async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {
-  const [definition] = await poolsAt(context.folders, (await (await pathResolver())(directory)).path);
+  const physical = await pathResolver();
+  const { path } = await physical(directory);
+  const [definition] = await poolsAt(context.folders, path);
   if (definition !== undefined) return unmountPool(context, definition, lazy);
   // The pool is another user's, or is defined elsewhere. Its daemon notices the unmount by itself.
-  await runProgram('umount', ['-i', ...(lazy ? ['-l'] : []), directory]);
+  const flags = lazy ? ['-i', '-l'] : ['-i'];
+  await runProgram('umount', [...flags, directory]);
   context.output.result({ pool: null, mountpoint: resolve(directory) });
 }
 
@@ -110,16 +110,18 @@ export const mountHelper = command('mount-helper', 'the helper that mount(8) run
   help: `
 Example:
   mount -t ostraka photos /srv/photos`,
-}).action(({ context, output }, { pool: source, dir, o, f, s }) =>
+}).action(({ context, output }, { pool: source, dir, o: optionLists, f: onlyChecks, s: ignoresUnknown }) =>
   asMountProgram(context, async () => {
-    const passed = splitMountOptions(o).filter((name) => !MOUNT_ONLY_OPTION.test(name));
+    const passed = splitMountOptions(optionLists).filter((name) => !MOUNT_ONLY_OPTION.test(name));
     const pool = await poolOf(context, source);
-    const names = [...passed, ...(await withheldOptions(pool, dir, passed))];
-    if (!f && !names.includes('remount')) {
-      await mountPool(context, pool, dir, [(s ? names.filter(isKnownMountOption) : names).join(',')], 'background');
+    const withheld = await withheldOptions(pool, dir, passed);
+    const names = [...passed, ...withheld];
+    if (!onlyChecks && !names.includes('remount')) {
+      const used = ignoresUnknown ? names.filter(isKnownMountOption) : names;
+      await mountPool(context, pool, dir, [used.join(',')], 'background');
       return;
     }
-    if (!f) await remount(context, pool, dir, names);
+    if (!onlyChecks) await remount(context, pool, dir, names);
     output.result({ pool, mountpoint: resolve(dir) });
   }),
 );
@@ -135,7 +137,9 @@ export const unmountHelper = command('unmount-helper', 'the helper that umount(8
   help: `
 Example:
   umount /srv/photos`,
-}).action(({ context }, { dir, l, f }) => asMountProgram(context, () => helpUnmount(context, dir, l ?? f ?? false)));
+}).action(({ context }, { dir, l: lazy = false, f: force = false }) =>
+  asMountProgram(context, () => helpUnmount(context, dir, lazy || force)),
+);
 
 /**
  * Returns those of `suid` and `dev` that the calling mount(8) was given, and that no later option turned off again.
@@ -144,7 +148,8 @@ Example:
  * @param passed the options that the helper received
  */
 async function withheldOptions(pool: string, directory: string, passed: readonly string[]): Promise<string[]> {
-  const [program = '', ...args] = (await readText(`/proc/${process.ppid}/cmdline`)).split('\0').slice(0, -1);
+  const commandLine = await readText(`/proc/${process.ppid}/cmdline`);
+  const [program = '', ...args] = commandLine.split('\0').slice(0, -1);
   if (basename(program) !== 'mount') return [];
   const { values, positionals } = parseArgs({
     args,
@@ -158,7 +163,10 @@ async function withheldOptions(pool: string, directory: string, passed: readonly
   });
   const asked = splitMountOptions((values.options ?? []).map(String));
   // Given both a source and a directory, mount(8) does not read fstab.
-  if (positionals.length < 2) asked.push(...(await fstabOptions(String(values.fstab), pool, directory)));
+  if (positionals.length < 2) {
+    const listed = await fstabOptions(String(values.fstab), pool, directory);
+    asked.push(...listed);
+  }
   return ['suid', 'dev'].filter((name) => asked.includes(name) && !passed.includes(`no${name}`));
 }
 
@@ -166,7 +174,9 @@ async function fstabOptions(file: string, pool: string, directory: string): Prom
   const physical = await pathResolver();
   const { path } = await physical(directory);
   for (const { source, mountpoint, options } of fstabLines(await readText(file))) {
-    if (source === pool && (await physical(mountpoint)).path === path) return options;
+    if (source !== pool) continue;
+    const listed = await physical(mountpoint);
+    if (listed.path === path) return options;
   }
   return [];
 }

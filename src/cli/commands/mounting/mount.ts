@@ -37,7 +37,8 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
     '<MOUNTPOINT>': 'a directory without files',
     '--foreground': 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services',
     '-o, --options <OPT,...>': { about: `mount options: ${mountOptionNames}`, collect: append, default: [] },
-    '--binding <NAME>': `the FUSE binding: ${BINDINGS.join(', ')} (docs/start/mounting.md lists the limits of the latter)`,
+    '--binding <NAME>':
+      `the FUSE binding: ${BINDINGS.join(', ')} ` + '(docs/start/mounting.md lists the limits of the latter)',
   },
   examples: ['photos /srv/photos', 'photos /srv/photos -o ro,allow_other'],
 }).action(async ({ context, output, pool }, { mountpoint, foreground, options, binding }) => {
@@ -48,9 +49,8 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
   }
   const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
   if (foreground) return waitInForeground(launched);
-  output.line(
-    `Pool "${pool}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`,
-  );
+  const mode = launched.readOnlyReason === undefined ? '' : ', read-only';
+  output.line(`Pool "${pool}" is mounted at ${resolve(mountpoint)}${mode}.`);
   if (launched.endpoint !== undefined) output.line(`It serves S3 at ${launched.endpoint}`);
 });
 
@@ -75,9 +75,11 @@ Example:
     });
   }
   await refuseMountedPool(folders, definition, { staysOpen: true });
-  const keys = await (isService(foreground) ? unlockService : unlockPool)(context, definition);
+  const unlock = isService(foreground) ? unlockService : unlockPool;
+  const keys = await unlock(context, definition);
   const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
   if (isService(foreground)) throw await becomeDaemon(daemon);
+
   const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
   const { readOnlyReason = null, endpoint = null } = launched;
   const warnings = present(
@@ -125,7 +127,8 @@ export async function checkMount(
   const definition = await readDefinition(folders, pool);
   // A symbolic link may lead to the dead or waiting mount of an earlier daemon, which only the mount table can
   // identify.
-  const { path: target } = await (await pathResolver())(resolve(mountpoint));
+  const physical = await pathResolver();
+  const { path: target } = await physical(resolve(mountpoint));
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
     if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
@@ -182,7 +185,9 @@ async function refuseOverDisks(folders: Folders, path: string, physical: string)
     if (hidden !== undefined) {
       throw new OperatingError('EBUSY', `the mount would hide ${hidden.directory}, a disk of pool "${name}"`, {
         path,
-        hint: `Choose a mount point that contains no disks. If that pool no longer exists, remove ${definitionPath(folders, name)}.`,
+        hint:
+          'Choose a mount point that contains no disks. ' +
+          `If that pool no longer exists, remove ${definitionPath(folders, name)}.`,
       });
     }
   }
@@ -193,15 +198,19 @@ const EMPTY_DIRECTORIES_MAX = 10_000;
 
 /** Docker creates the directories of its volumes if they are missing. A mount hides nothing by covering those. */
 async function holdsFiles(path: string): Promise<boolean> {
-  if ((await mountTable()).some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)))) return true;
+  const mounts = await mountTable();
+  if (mounts.some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)))) return true;
+
   const directories = [path];
   for (const directory of directories) {
-    const entries = await readdir(directory, { withFileTypes: true }).catch(
-      directory === path ? undefined : ignoreFailure,
-    );
+    const listing = readdir(directory, { withFileTypes: true });
+    // A subdirectory that cannot be read may hold files.
+    const entries = directory === path ? await listing : await listing.catch(ignoreFailure);
     if (entries === undefined) return true;
     for (const entry of entries) {
-      if (!entry.isDirectory() || directories.push(join(directory, entry.name)) > EMPTY_DIRECTORIES_MAX) return true;
+      if (!entry.isDirectory()) return true;
+      directories.push(join(directory, entry.name));
+      if (directories.length > EMPTY_DIRECTORIES_MAX) return true;
     }
   }
   return false;
@@ -228,16 +237,19 @@ async function refuseBoundDirectories(path: string): Promise<void> {
  */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
-  const mounted = (await mountsAt(path)).at(-1);
+  const mounts = await mountsAt(path);
+  const mounted = mounts.at(-1);
   if (mounted !== undefined) {
     throw new OperatingError('EBUSY', `another file system is already mounted here (${mounted.type})`, {
       path,
       hint: 'Choose another mount point, or unmount that first.',
     });
   }
+
   const hint = 'Give an empty directory.';
   try {
-    if (!(await stat(path)).isDirectory()) {
+    const found = await stat(path);
+    if (!found.isDirectory()) {
       throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
     }
     if (nonEmpty) return;
@@ -266,9 +278,10 @@ export async function waitInForeground(launched: Launched): Promise<void> {
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGHUP', stop);
   const how = await launched.ended;
   if (how !== 0) {
+    const source = launched.logPath === undefined ? 'messages above' : 'log';
     throw new OperatingError('EIO', `the daemon exited with ${how}`, {
       path: launched.logPath,
-      hint: `See its ${launched.logPath === undefined ? 'messages above' : 'log'} for the cause. The next mount recovers the pool.`,
+      hint: `See its ${source} for the cause. The next mount recovers the pool.`,
     });
   }
 }

@@ -120,17 +120,20 @@ function lines(...text: (string | false | undefined | readonly string[])[]): str
 }
 
 function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
+  const how = mountpoint === undefined ? 'served without a mount' : `mounted at ${JSON.stringify(mountpoint)}`;
   return [
-    `# ${what} of the Ostraka pool "${pool}", ${mountpoint === undefined ? 'served without a mount' : `mounted at ${JSON.stringify(mountpoint)}`}.`,
+    `# ${what} of the Ostraka pool "${pool}", ${how}.`,
     '# "ostraka systemd install" overwrites this file. Put your own settings in a drop-in ("systemctl edit").',
   ];
 }
 
 /** Returns the [Unit] settings that order the unit after the mounts it needs. */
 function mounts({ diskMounts, folders, mountpoint, stores }: UnitOptions): string[] {
-  const units = [...new Set(diskMounts.map(mountUnitName)), ...(stores === true ? ['network-online.target'] : [])];
+  const units = [...new Set(diskMounts.map(mountUnitName))];
+  if (stores === true) units.push('network-online.target');
+  const required = mountpoint === undefined ? folders : [...folders, dirname(mountpoint)];
   return [
-    `RequiresMountsFor=${pathList(mountpoint === undefined ? folders : [...folders, dirname(mountpoint)])}`,
+    `RequiresMountsFor=${pathList(required)}`,
     // Unit names are already escaped, and need no quoting.
     ...units.flatMap((unit) => [`Wants=${unit}`, `After=${unit}`]),
   ];
@@ -149,7 +152,9 @@ function laterServices({ mountpoint, stores, partitions, onNfs }: UnitOptions): 
   // A store or etcd may itself run in a container, and systemd starts the NFS server before it mounts anything over
   // NFS.
   const engines = stores === true || partitions !== undefined ? [] : CONTAINER_ENGINES;
-  return [...engines, ...FILE_SERVERS, ...(onNfs === true ? [] : ['nfs-server'])].map((name) => `${name}.service`);
+  const services = [...engines, ...FILE_SERVERS];
+  if (onNfs !== true) services.push('nfs-server');
+  return services.map((name) => `${name}.service`);
 }
 
 export const assignment = (name: string, value: string): string => quoted(`${name}=${value}`);
@@ -162,13 +167,14 @@ function environmentLines({ environment }: UnitOptions): string[] {
 function credentialLines({ pool, key }: UnitOptions): string[] {
   if (key?.credential === undefined && key?.dropIn !== true) return [];
   const name = credentialName(pool);
-  return [
+  const settings = [
     '# With this empty default, systemd runs the command even if the file of the credential is missing.',
     `SetCredential=${name}:\\n`,
-    ...(key.credential === undefined
-      ? []
-      : [`LoadCredentialEncrypted=${name}:${key.credential.replaceAll('%', '%%')}`]),
   ];
+  if (key.credential !== undefined) {
+    settings.push(`LoadCredentialEncrypted=${name}:${key.credential.replaceAll('%', '%%')}`);
+  }
+  return settings;
 }
 
 function keyArguments({ key }: UnitOptions): string[] {
@@ -219,13 +225,11 @@ function hardening(user: boolean, network: boolean): string[] {
 function serviceText(options: UnitOptions): string {
   const { pool, mountpoint, mountOptions, command, user } = options;
   const verb = mountpoint === undefined ? ['serve', pool] : ['mount', pool, mountpoint];
-  const start = [
-    ...command,
-    ...verb,
-    '--foreground',
-    ...(mountOptions === '' ? [] : ['-o', mountOptions]),
-    ...keyArguments(options),
-  ];
+  const start = [...command, ...verb, '--foreground'];
+  if (mountOptions !== '') start.push('-o', mountOptions);
+  start.push(...keyArguments(options));
+  const stop = [...command, options.partitions === undefined ? 'unmount' : 'stop', pool];
+
   return lines(
     head(options, 'The service'),
     '[Unit]',
@@ -257,7 +261,7 @@ function serviceText(options: UnitOptions): string {
     `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
     `ExecStart=${commandLine(start)}`,
     '# The unmount returns when everything is durable. It fails while files are open; SIGTERM then gives programs ten seconds.',
-    `ExecStop=-${commandLine([...command, options.partitions === undefined ? 'unmount' : 'stop', pool])}`,
+    `ExecStop=-${commandLine(stop)}`,
     '# This reports a crash or a failed start to the receivers of "ostraka alert". It does not wait for them.',
     `ExecStopPost=-${commandLine([...command, 'alert', 'service-ended', pool])}`,
     '# The daemon extends this timeout for each slow step.',
@@ -285,7 +289,7 @@ function serviceText(options: UnitOptions): string {
     'KillMode=process',
     '# Three threads for each disk, plus those that hang on a dead disk.',
     'TasksMax=2048',
-    ...(user ? [] : ['# When memory runs out, kill other processes first.', 'OOMScoreAdjust=-900']),
+    !user && ['# When memory runs out, kill other processes first.', 'OOMScoreAdjust=-900'],
     '# The daemon replaces an S3 worker that the kernel has killed for lack of memory. By default, systemd would stop the service.',
     'OOMPolicy=continue',
     hardening(user, true),
@@ -332,7 +336,8 @@ export function hostUnit(cluster: string, options: UnitOptions): string {
 function scrubText(options: UnitOptions): string {
   const { pool, command, user } = options;
   const { service, timer } = unitNames(pool);
-  const flags = ['--watch', ...(options.scrubDays === undefined ? [] : ['--within', `${options.scrubDays}d`])];
+  const flags = ['--watch'];
+  if (options.scrubDays !== undefined) flags.push('--within', `${options.scrubDays}d`);
   return lines(
     head(options, 'The scrub'),
     `# ${timer} starts it.`,
@@ -392,15 +397,11 @@ export function fstabLine(unit: UnitOptions): string {
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
   // A comma would end the option.
   const after = [...new Set(diskMounts)].filter((path) => !path.includes(',')).map((path) => `x-systemd.after=${path}`);
-  const keyFile = key?.file === undefined ? [] : [`key-file=${key.file.includes(',') ? `"${key.file}"` : key.file}`];
-  const options = [
-    mountOptions === '' ? 'defaults' : mountOptions,
-    ...keyFile,
-    ...(stores === true ? ['_netdev'] : []),
-    'nofail',
-    'x-systemd.mount-timeout=10min',
-    ...after,
-    ...laterServices(unit).map((name) => `x-systemd.before=${name}`),
-  ].join(',');
-  return [pool, mountpoint, 'ostraka', options, '0', '0'].map(field).join(' ');
+  const before = laterServices(unit).map((name) => `x-systemd.before=${name}`);
+
+  const options = [mountOptions === '' ? 'defaults' : mountOptions];
+  if (key?.file !== undefined) options.push(key.file.includes(',') ? `key-file="${key.file}"` : `key-file=${key.file}`);
+  if (stores === true) options.push('_netdev');
+  options.push('nofail', 'x-systemd.mount-timeout=10min', ...after, ...before);
+  return [pool, mountpoint, 'ostraka', options.join(','), '0', '0'].map(field).join(' ');
 }

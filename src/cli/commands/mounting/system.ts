@@ -22,9 +22,9 @@ export function runProgram(program: string, args: readonly string[], hint?: stri
   return new Promise((done, reject) => {
     const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'] });
     let stderr = '';
-    child.stderr
-      .setEncoding('utf8')
-      .on('data', (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARACTERS_MAX)));
+    child.stderr.setEncoding('utf8').on('data', (text: string) => {
+      stderr = (stderr + text).slice(-STDERR_CHARACTERS_MAX);
+    });
     child.on('error', (error) => reject(asOperatingError(error, { path: program })));
     child.on('close', (code, signal) => {
       const cause = stderr.trim().replace(/\s*\n\s*/g, ' ') || `it exited with ${code ?? signal ?? '?'}`;
@@ -83,11 +83,15 @@ export function mountsToWaitFor(
   mounted: ReadonlySet<string>,
   fstab: ReadonlyMap<string, unknown>,
 ): string[] {
-  const mountsAbove = (path: string): string[] =>
-    path === '/' ? [] : [...mountsAbove(dirname(path)), ...(mounted.has(path) || fstab.has(path) ? [path] : [])];
+  const mountsAbove = (path: string): string[] => {
+    if (path === '/') return [];
+    const above = mountsAbove(dirname(path));
+    return mounted.has(path) || fstab.has(path) ? [...above, path] : above;
+  };
   const found = disks.flatMap(({ path, links }) => {
     const own = mountsAbove(path);
-    return [...links.flatMap((link) => mountsAbove(dirname(link))), ...(own.length === 0 ? [path] : own)];
+    const ofLinks = links.flatMap((link) => mountsAbove(dirname(link)));
+    return own.length === 0 ? [...ofLinks, path] : [...ofLinks, ...own];
   });
   return [...new Set(found)];
 }

@@ -24,7 +24,7 @@ import { mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
 import { credentialName } from '../../keys/key-context.js';
 import { checkKeyFilePlace, pathToRemember, placesOf } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { noun, command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
@@ -95,14 +95,16 @@ Example:
       await replaceFile(path, text, 0o644);
       output.line(`wrote ${path}`);
     }
-    await beginAction(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint })('ok');
+    await recordSuccess(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint });
     const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
     for (const path of helpers) output.line(`wrote ${path}`);
+
     const entries = await fstab(await pathResolver());
     for (const path of options.diskMounts) {
       if (entries.get(path)?.includes('nofail') === false) {
         output.warning(
-          `${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`,
+          `${path} has no "nofail" in /etc/fstab: ` +
+            'without that disk this machine would not boot, although the pool could run.',
         );
       }
     }
@@ -110,7 +112,9 @@ Example:
       if (await isManaged()) await systemctl(['disable', '--now', timer]);
       await rm(join(folder, timer));
     }
-    const start = ['enable', '--now', service, ...(hasTimer ? [timer] : [])];
+
+    const start = ['enable', '--now', service];
+    if (hasTimer) start.push(timer);
     if (await isManaged()) {
       await systemctl(['daemon-reload']);
     } else if (enable) {
@@ -122,7 +126,8 @@ Example:
     }
     if (enable) {
       await systemctl(start);
-      output.line(`Pool "${pool}" is ${serve ? 'served' : `mounted at ${options.mountpoint}`}, now and at every boot.`);
+      const how = serve ? 'served' : `mounted at ${options.mountpoint}`;
+      output.line(`Pool "${pool}" is ${how}, now and at every boot.`);
     } else {
       output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
     }
@@ -154,7 +159,8 @@ function unitEnvironment({ output }: Context, hasStores: boolean): Record<string
   const { env } = process;
   if (hasStores && env.AWS_SECRET_ACCESS_KEY) {
     output.warning(
-      'the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Put them into ~/.aws/credentials.',
+      'the service will not get the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. ' +
+        'Put them into ~/.aws/credentials.',
     );
   }
   for (const name of secretVariables(env)) {
@@ -162,9 +168,14 @@ function unitEnvironment({ output }: Context, hasStores: boolean): Record<string
       `the service will not get ${name}, which holds a password. Put it into an EnvironmentFile with "systemctl edit".`,
     );
   }
-  const folders = FOLDER_VARIABLES.flatMap((name) => (env[name] ? [[name, resolve(env[name])] as const] : []));
+
+  const folders: Record<string, string> = {};
+  for (const name of FOLDER_VARIABLES) {
+    const folder = env[name];
+    if (folder) folders[name] = resolve(folder);
+  }
   // Backups, targets and alerts can be added while the service runs, so every pool gets these.
-  return { ...Object.fromEntries(folders), ...connectionVariables(env) };
+  return { ...folders, ...connectionVariables(env) };
 }
 
 function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: boolean): void {
@@ -193,10 +204,15 @@ export async function unitOptions(
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
   const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
   const keyMounts = mountsToWaitFor(keyPlaces, mounted, listed).filter((path) => mounted.has(path) || listed.has(path));
-  const real = async (path: string): Promise<string> => (await physical(path)).path;
+  const real = async (path: string): Promise<string> => {
+    const resolved = await physical(path);
+    return resolved.path;
+  };
   // RequiresMountsFor= does not follow symbolic links.
   const behindLinks = [await real(folders.config), await real(folders.state)];
   if (mountpoint !== undefined) behindLinks.push(dirname(await real(resolve(mountpoint))));
+  const neededPaths = [...disks, ...keyPlaces].map(({ path }) => path).concat(behindLinks);
+
   return {
     pool,
     mountpoint: mountpoint === undefined ? undefined : resolve(mountpoint),
@@ -208,9 +224,7 @@ export async function unitOptions(
     command: ownCommand(),
     environment: unitEnvironment(context, stores),
     stores,
-    onNfs: [...[...disks, ...keyPlaces].map(({ path }) => path), ...behindLinks].some((path) =>
-      mountOf(table, path)?.type.startsWith('nfs'),
-    ),
+    onNfs: neededPaths.some((path) => mountOf(table, path)?.type.startsWith('nfs')),
     partitions: await partitionPools(folders, definition, mountpoint),
     scrubCalendar: scrubCalendar.trim(),
     scrubDays,
@@ -253,10 +267,13 @@ async function partitionPools(
 async function fstab(
   physical: (path: string) => Promise<PhysicalPath>,
 ): Promise<ReadonlyMap<string, readonly string[]>> {
-  const entries = [...fstabEntries(await readText('/etc/fstab'))].filter(([path]) => isAbsolute(path));
-  return new Map(
-    await Promise.all(entries.map(async ([path, options]) => [(await physical(path)).path, options] as const)),
-  );
+  const text = await readText('/etc/fstab');
+  const entries = [...fstabEntries(text)].filter(([path]) => isAbsolute(path));
+  const resolving = entries.map(async ([listed, options]) => {
+    const { path } = await physical(listed);
+    return [path, options] as const;
+  });
+  return new Map(await Promise.all(resolving));
 }
 
 async function checkDirectory(path: string): Promise<void> {
@@ -278,7 +295,8 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
   const { service, scrub, timer } = unitNames(name);
   const there: string[] = [];
   for (const unit of [timer, scrub, service]) {
-    if (await stat(join(folder, unit)).catch(ignoreFailure)) there.push(unit);
+    const found = await stat(join(folder, unit)).catch(ignoreFailure);
+    if (found !== undefined) there.push(unit);
   }
   if (there.length === 0) {
     throw new OperatingError('ENOENT', `no units of pool "${name}" are installed`, {
@@ -286,6 +304,7 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
       hint: 'If they are in another directory, give it with --unit-dir.',
     });
   }
+
   const managed = await isManaged();
   // The timer goes first, so that it cannot start a unit that was just stopped.
   if (managed) {
@@ -295,12 +314,12 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
     await rm(join(folder, unit), { force: true });
     output.line(`removed ${join(folder, unit)}`);
   }
-  await beginAction(context, name, 'systemd-uninstall', { folder })('ok');
+  await recordSuccess(context, name, 'systemd-uninstall', { folder });
   if (managed) await systemctl(['daemon-reload']);
   output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });
 }
 
-/** sd_booted(3). */
+/** Whether systemd runs this machine. The test is that of sd_booted(3). */
 export async function isManaged(): Promise<boolean> {
   return stat('/run/systemd/system').then((found) => found.isDirectory(), orElse(false));
 }
@@ -311,11 +330,8 @@ function scope(): string[] {
 
 export function systemctl(args: readonly string[]): Promise<void> {
   const units = args.filter((word) => word.includes('@')).flatMap((unit) => ['-u', unit]);
-  return runProgram(
-    'systemctl',
-    [...scope(), ...args],
-    `For details, run: ${['journalctl', ...scope(), '-e', ...units].join(' ')}`,
-  );
+  const journal = ['journalctl', ...scope(), '-e', ...units].join(' ');
+  return runProgram('systemctl', [...scope(), ...args], `For details, run: ${journal}`);
 }
 
 /**
@@ -351,7 +367,8 @@ async function unitKeyOf(
   }
   if (encryption.keyFile !== undefined) return {};
   context.output.warning(
-    `pool "${name}" is encrypted, and cannot start at boot without a key. Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
+    `pool "${name}" is encrypted, and cannot start at boot without a key. ` +
+      `Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
   );
   return { dropIn: true };
 }
@@ -359,9 +376,11 @@ async function unitKeyOf(
 /** systemd accepts a name from the time zone database, or an abbreviation of the machine's own zone, such as CEST. */
 async function isTimeZone(word: string): Promise<boolean> {
   const read = (path: string): Promise<string> => readFile(path, 'latin1').catch(orElse(''));
-  if ((await read(`/usr/share/zoneinfo/${word}`)).startsWith('TZif')) return true;
+  const namedZone = await read(`/usr/share/zoneinfo/${word}`);
+  if (namedZone.startsWith('TZif')) return true;
+  const ownZone = await read('/etc/localtime');
   // The last line of a zone's file is its current rule, such as "CET-1CEST,M3.5.0,M10.5.0/3".
-  const rule = (await read('/etc/localtime')).trimEnd().split('\n').at(-1) ?? '';
+  const rule = ownZone.trimEnd().split('\n').at(-1) ?? '';
   return rule.match(/[A-Z]{3,}/g)?.includes(word.toUpperCase()) === true;
 }
 
@@ -375,13 +394,10 @@ export async function checkScrubCalendar(text: string): Promise<number | undefin
   const nowMs = systemClock.now().seconds * 1000;
   const verdict = checkCalendar(event, nowMs);
   if (verdict !== 'valid') {
-    throw new OperatingError(
-      'EINVAL',
-      `"${text}" ${verdict === 'never' ? 'matches no future day' : 'is not a calendar event'}`,
-      {
-        hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
-      },
-    );
+    const fault = verdict === 'never' ? 'matches no future day' : 'is not a calendar event';
+    throw new OperatingError('EINVAL', `"${text}" ${fault}`, {
+      hint: 'Give weekly, monthly, quarterly, or an event of systemd.time(7) such as "Sun *-*-1..7 03:00".',
+    });
   }
   return shortestGapDays(event, nowMs);
 }

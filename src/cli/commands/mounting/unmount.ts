@@ -39,13 +39,15 @@ export const unmount = command(
     takes: {
       '<NAME|MOUNTPOINT>': 'the pool, or where it is mounted',
       '--lazy':
-        'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail',
+        'unmount even if files are open: ' +
+        'the mount disappears at once, and files that are still open after ten seconds fail',
     },
     examples: ['photos', '/srv/photos'],
   },
 ).action(async ({ context, folders, pool, typedVerb }, { lazy = false }) => {
   // On a node of a cluster, "stop" is for the node and "unmount" for the mount.
-  await (typedVerb === 'stop' ? stopDaemon : unmountPool)(context, await readDefinition(folders, pool), lazy);
+  const stop = typedVerb === 'stop' ? stopDaemon : unmountPool;
+  await stop(context, await readDefinition(folders, pool), lazy);
 });
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
@@ -58,22 +60,25 @@ export function unmountPool(context: Context, definition: PoolDefinition, lazy: 
 
 /** Stops the daemon that answers on the pool's socket. In a cluster, that is the node. */
 async function stopDaemon({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
-  const pool = { pool: definition.name, mountpoint: definition.lastMountpoint };
+  const { name: pool, lastMountpoint } = definition;
   const client = await reachDaemon(folders, definition);
   if (client === undefined) {
     if (await cleanDeadMount(definition)) {
       output.line(
-        `The daemon of pool "${definition.name}" had died. Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`,
+        `The daemon of pool "${definition.name}" had died. ` +
+          `Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`,
       );
-      output.result({ ...pool, daemon_died: true, durable: false, stalled_disks: [] });
+      output.result({ pool, mountpoint: lastMountpoint, daemon_died: true, durable: false, stalled_disks: [] });
       return;
     }
     await refuseWaitingMount(definition);
     await refuseOpenPool(definition);
     refuse('ENOTCONN', `pool "${definition.name}" is not mounted`, '"ostraka list" shows which pools are mounted.');
   }
+
   // The daemon answers a stop only when it is complete, so a second connection polls the progress.
-  const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
+  const { socket } = await daemonPaths(folders, definition);
+  const observer = await ControlClient.connect(socket);
   let printed = '';
   const note = (progress: StopProgress): void => {
     if (progressText(progress) !== printed) {
@@ -101,12 +106,14 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
   }
   if (!durable) {
     output.warning(
-      'the latest changes are not durable, because too few voters were left to store them. They are kept in memory, and a reboot may lose them: ' +
+      'the latest changes are not durable, because too few voters were left to store them. ' +
+        'They are kept in memory, and a reboot may lose them: ' +
         'bring the disks back and mount the pool again first.',
     );
   }
   output.line(`Pool "${definition.name}" is ${served ? 'stopped' : 'unmounted'}.`);
-  output.result({ ...pool, ...(served && { mountpoint: null }), daemon_died: false, durable, stalled_disks: stalled });
+  const mountpoint = served ? null : lastMountpoint;
+  output.result({ pool, mountpoint, daemon_died: false, durable, stalled_disks: stalled });
 }
 
 /** Formats the progress of a stop as one line. */
@@ -118,7 +125,8 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
     changes > 0 && plural(changes, 'index change'),
   );
   const late = late_disks.length === 0 ? '' : `; waiting for ${late_disks.join(', ')}`;
-  return `${doing}…${left.length === 0 ? '' : ` left: ${left.join(', ')}`}${late}`;
+  const remaining = left.length === 0 ? '' : ` left: ${left.join(', ')}`;
+  return `${doing}…${remaining}${late}`;
 }
 
 /**
@@ -135,9 +143,9 @@ async function unmountOnNode(
   const client = await reachNodeMount(folders, pool);
   if (client === undefined) {
     for (const { type, source, mountpoint } of await mountTable()) {
-      if (type !== MOUNT_TYPE || source !== pool || (await cleanStaleMount(mountpoint).catch(orElse(0))) === 0) {
-        continue;
-      }
+      if (type !== MOUNT_TYPE || source !== pool) continue;
+      const removedMounts = await cleanStaleMount(mountpoint).catch(orElse(0));
+      if (removedMounts === 0) continue;
       output.line(`The daemon of the mount of pool "${pool}" had died. Its stale mount at ${mountpoint} was removed.`);
       output.result({ ...result, mountpoint, daemon_died: true, durable: false });
       return;
@@ -146,7 +154,8 @@ async function unmountOnNode(
   }
   await closing(client, async () => {
     const { mountpoint } = await client.request({ verb: 'status' });
-    await waitForExit((await client.request({ verb: 'stop', lazy })).pid);
+    const { pid } = await client.request({ verb: 'stop', lazy });
+    await waitForExit(pid);
     output.line(`Pool "${pool}" is unmounted.`);
     output.result({ ...result, mountpoint, daemon_died: false });
   });
@@ -177,19 +186,28 @@ three seconds to finish.`,
     await client.ended();
     return answer;
   });
-  for (let noteAtMs = startMs + NOTE_AFTER_MS; !(await serves(socket)); await systemClock.sleep(POLL_MS)) {
+
+  let noteAtMs = startMs + NOTE_AFTER_MS;
+  while (!(await serves(socket))) {
     if (!(await runs(pid))) {
-      const message = `the new daemon of pool "${pool}" exited, and the pool is no longer ${served ? 'served' : 'mounted'}`;
-      const hint = `See the log for the cause. All data is durable. Start the pool again: ostraka ${served ? `serve ${pool}` : mount}`;
+      const state = served ? 'served' : 'mounted';
+      const start = served ? `serve ${pool}` : mount;
+      const message = `the new daemon of pool "${pool}" exited, and the pool is no longer ${state}`;
+      const hint = `See the log for the cause. All data is durable. Start the pool again: ostraka ${start}`;
       throw new OperatingError('EIO', message, { path: log, hint });
     }
-    if (systemClock.monotonicMs() <= noteAtMs) continue;
-    noteAtMs = Infinity;
-    output.note('The new daemon is starting…');
+    if (systemClock.monotonicMs() > noteAtMs) {
+      noteAtMs = Infinity;
+      output.note('The new daemon is starting…');
+    }
+    await systemClock.sleep(POLL_MS);
   }
+
   const seconds = Math.round(systemClock.monotonicMs() - startMs) / 1000;
   // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
-  const remounted = mountsBefore.length > 0 && !(await mountIds(pool)).some((id) => mountsBefore.includes(id));
+  const wasMounted = mountsBefore.length > 0;
+  const mountsAfter = wasMounted ? await mountIds(pool) : [];
+  const remounted = wasMounted && !mountsAfter.some((id) => mountsBefore.includes(id));
   if (remounted) {
     output.warning(
       `the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`,
@@ -207,11 +225,15 @@ async function serves(socket: string): Promise<boolean> {
   if (status === undefined || status.starting === true) return false;
   const { front_end: frontEnd, mountpoint, work, s3, cluster } = status;
   const s3Starts = s3?.endpoint === null && s3.error === null;
+  if (s3Starts) return false;
+  if (frontEnd !== null) return true;
   // The mount of a node is a process of its own, so the node reports no front end for it.
-  return (frontEnd !== null || ((mountpoint === null || cluster !== undefined) && work === null)) && !s3Starts;
+  const needsNoFrontEnd = mountpoint === null || cluster !== undefined;
+  return needsNoFrontEnd && work === null;
 }
 
 /** Returns the kernel's ids of the mounts of a pool. */
 async function mountIds(pool: string): Promise<string[]> {
-  return (await mountTable()).filter(({ type, source }) => type === MOUNT_TYPE && source === pool).map(({ id }) => id);
+  const mounts = await mountTable();
+  return mounts.filter(({ type, source }) => type === MOUNT_TYPE && source === pool).map(({ id }) => id);
 }

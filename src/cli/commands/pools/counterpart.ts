@@ -29,7 +29,11 @@ export async function counterpart(session: Session, client: Client, name: string
     if (sibling !== pool) other ??= await withPool(session, sibling, title, (its) => findSnapshot(its, name));
   }
   if (other === undefined) return name;
-  if (own !== undefined) return near(output, own, other);
+  if (own !== undefined) {
+    warnOfGap(output, own, other);
+    return own.name;
+  }
+
   const { scheduled, existed } = await client.request({ verb: 'snapshot-at', time: other.created_at });
   if (!existed) return name;
   if (!other.scheduled || scheduled === null) {
@@ -40,19 +44,20 @@ export async function counterpart(session: Session, client: Client, name: string
     );
   }
   output.note(`Its schedule has named that snapshot "${scheduled.name}".`);
-  return near(output, scheduled, other);
+  warnOfGap(output, scheduled, other);
+  return scheduled.name;
 }
 
 /**
  * A move keeps its keys in the source for long enough only if the partitions take their snapshots at about the same
  * time.
  */
-function near(output: Output, own: SnapshotReport, other: SnapshotReport): string {
+function warnOfGap(output: Output, own: SnapshotReport, other: SnapshotReport): void {
   const seconds = Math.abs(own.created_at - other.created_at);
   if (seconds * 1000 > SNAPSHOT_GAP_MS) {
     output.warning(
-      `another partition took its snapshot ${seconds} s apart. If keys moved in between, both lack them, and an earlier snapshot has them.`,
+      `another partition took its snapshot ${seconds} s apart. ` +
+        'If keys moved in between, both lack them, and an earlier snapshot has them.',
     );
   }
-  return own.name;
 }

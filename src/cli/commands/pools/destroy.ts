@@ -77,6 +77,7 @@ cleans a disk that was removed from a pool.`,
   // Without --disk, the log is gone with the pool.
   await record('ok');
   const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };
+
   output.result({ ...result, ...boot });
   output.line(
     disk === undefined
@@ -117,10 +118,8 @@ async function askName(output: Output, name: string): Promise<string> {
       `To confirm, add: --confirm ${name}`,
     );
   }
-  return (
-    (await output.ask("Type the pool's name to confirm: ")) ??
-    refuse('ECANCELED', 'no name was typed, so nothing was removed')
-  );
+  const typed = await output.ask("Type the pool's name to confirm: ");
+  return typed ?? refuse('ECANCELED', 'no name was typed, so nothing was removed');
 }
 
 /** Returns the numbers of the lines of an fstab(5) that mount a pool. */

@@ -42,7 +42,7 @@ import {
   placesOf,
   printRecoveryKey,
 } from '../../keys/read-secret.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { noun, command, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL } from '../../shared/parameters.js';
@@ -122,9 +122,10 @@ works whether or not the pool is mounted, and rewrites no data.`,
   }).action(async ({ context, folders, output, pool }) => {
     const keyFile = await pathToRemember(context.keyFile);
     // The path is stored only once that file has unlocked the pool.
-    await checkKeyFilePlace(context, keyFile, placesOf((await begin(context)).definition));
+    const { definition } = await begin(context);
+    await checkKeyFilePlace(context, keyFile, placesOf(definition));
     await changeDefinition(folders, pool, (known) => ({ ...known, encryption: { keyFile } }));
-    await beginAction(context, pool, 'encryption-remember-key-file', { keyFile })('ok');
+    await recordSuccess(context, pool, 'encryption-remember-key-file', { keyFile });
     output.line(`Commands now unlock pool "${pool}" with ${keyFile}.`);
     output.result({ pool, key_file: keyFile });
   }),
@@ -132,7 +133,7 @@ works whether or not the pool is mounted, and rewrites no data.`,
     async ({ context, folders, output, pool }) => {
       await readEncrypted(context, pool);
       await changeDefinition(folders, pool, (known) => ({ ...known, encryption: {} }));
-      await beginAction(context, pool, 'encryption-forget-key-file')('ok');
+      await recordSuccess(context, pool, 'encryption-forget-key-file');
       output.line(`The definition of pool "${pool}" names no key file. The file itself still unlocks the pool.`);
       output.result({ pool, key_file: null });
     },
@@ -157,17 +158,18 @@ export async function withCommandFirst(
   folders: Folders,
   words: readonly string[],
 ): Promise<string[]> {
-  const names =
-    program.commands.find((each) => each.name() === 'encryption')?.commands.map((each) => each.name()) ?? [];
-  const [first, second] = [...words.entries()].filter(
-    ([at, word]) => at > 0 && !word.startsWith('-') && !TAKE_VALUE.has(words[at - 1] ?? ''),
-  );
-  if (first === undefined || second === undefined || !names.includes(second[1]) || first[1] === 'help') {
-    return [...words];
-  }
+  const verb = program.commands.find((each) => each.name() === 'encryption');
+  const names = verb?.commands.map((each) => each.name()) ?? [];
+  const [first, second] = words
+    .map((word, at) => ({ word, at }))
+    .filter(({ word, at }) => at > 0 && !word.startsWith('-') && !TAKE_VALUE.has(words[at - 1] ?? ''));
+  if (first === undefined || second === undefined) return [...words];
+  if (!names.includes(second.word) || first.word === 'help') return [...words];
   // A pool may have the name of a command.
-  if (names.includes(first[1]) && !(await exists(definitionPath(folders, first[1])))) return [...words];
-  return words.toSpliced(second[0], 1).toSpliced(1, 0, second[1]);
+  if (names.includes(first.word) && !(await exists(definitionPath(folders, first.word)))) return [...words];
+
+  const withoutCommand = words.toSpliced(second.at, 1);
+  return withoutCommand.toSpliced(1, 0, second.word);
 }
 
 function stateOf(superblock: Superblock | undefined, newest: KeySlotList | undefined): string {
@@ -184,6 +186,7 @@ async function showEncryption({ folders, output }: Context, name: string): Promi
     output.result({ pool: name, encrypted: false, cipher: null, key_file: null, slots: [], disks: [] });
     return;
   }
+
   const { keyFile = null } = definition.encryption;
   const superblocks = await readEncryptedDisks(folders, definition);
   const newest = slotListsOf(superblocks).sort(compareSlotLists).at(-1);
@@ -207,9 +210,10 @@ async function showEncryption({ folders, output }: Context, name: string): Promi
       output.warning(`the key slots of disk ${number} are ${state}. Run: ostraka check ${name} --repair`);
     }
   }
+
   const reports = slots.map(({ number, kind, created, argon2id: cost }) => {
-    const [bytes, passes] = cost === undefined ? [null, null] : [cost.memoryKiB * 1024, cost.passes];
-    return { number, kind, created, derivation: cost === undefined ? 'hkdf' : 'argon2id', memory_bytes: bytes, passes };
+    if (cost === undefined) return { number, kind, created, derivation: 'hkdf', memory_bytes: null, passes: null };
+    return { number, kind, created, derivation: 'argon2id', memory_bytes: cost.memoryKiB * 1024, passes: cost.passes };
   });
   output.result({ pool: name, encrypted: true, cipher: CIPHER, key_file: keyFile, slots: reports, disks });
 }
@@ -282,10 +286,9 @@ async function send(
 ): Promise<AnswerOf<'encryption-change'>> {
   const current = await client.request({ verb: 'encryption-slots' });
   const added = to.filter((slot) => !from.includes(slot));
-  if (
-    current.slots.map(slotText).join() !== from.map(slotText).join() ||
-    added.some(({ number }) => number <= current.lastNumber)
-  ) {
+  const haveSlotsChanged = current.slots.map(slotText).join() !== from.map(slotText).join();
+  const isNumberUsed = added.some(({ number }) => number <= current.lastNumber);
+  if (haveSlotsChanged || isNumberUsed) {
     refuse('EBUSY', 'another command has changed the keys in the meantime', 'Run the command again.');
   }
   const content = {
@@ -303,7 +306,8 @@ function warnOfOutdated(
   if (disks.length === 0) return;
   const risk = removed.length === 0 ? '' : ' Until then, the removed key can still recover the master key from there.';
   output.warning(
-    `${plural(disks.length, 'disk still holds', 'disks still hold')} the old key slots, and will be updated on return: ${disks.join(', ')}.${risk}`,
+    `${plural(disks.length, 'disk still holds', 'disks still hold')} the old key slots, ` +
+      `and will be updated on return: ${disks.join(', ')}.${risk}`,
   );
 }
 
@@ -313,7 +317,8 @@ async function warnOfRemembered({ context, definition }: Keyring, removed: KeySl
   const secret = path === undefined ? undefined : await readSecretFile(path).catch(ignoreFailure);
   if (secret !== undefined && (await openSlot(removed, definition.poolId, secret)) !== undefined) {
     context.output.warning(
-      `the remembered key file ${path ?? ''} no longer unlocks the pool. Run: ostraka encryption remember-key-file ${definition.name} --key-file FILE`,
+      `the remembered key file ${path ?? ''} no longer unlocks the pool. ` +
+        `Run: ostraka encryption remember-key-file ${definition.name} --key-file FILE`,
     );
   }
 }
@@ -325,7 +330,8 @@ async function change(
   { add, remove }: { add?: KeySlot; remove?: KeySlot },
 ): Promise<void> {
   const { context, definition, list } = keyring;
-  const slots = [...list.slots.filter(({ number }) => number !== remove?.number), ...(add === undefined ? [] : [add])];
+  const slots = list.slots.filter(({ number }) => number !== remove?.number);
+  if (add !== undefined) slots.push(add);
   const answer = await context.open((client) => send(keyring, client, action, list.slots, slots), {
     showsProgress: false,
   });
@@ -365,6 +371,7 @@ async function replaceRecoveryKey({ context, output, pool: name }: Session): Pro
   if (slots.length >= KEY_SLOTS_MAX) {
     refuse('EINVAL', 'no key slot is free for the new recovery key', 'Remove a key first.');
   }
+
   const recoveryKey = newRecoveryKey(systemRandom);
   const slot = await newSlot(keyring, { kind: 'recovery', secret: new Secret(recoveryKey) });
   const old = slots.filter(({ kind }) => kind === 'recovery');
@@ -377,7 +384,8 @@ async function replaceRecoveryKey({ context, output, pool: name }: Session): Pro
     if (output.readerGone) refuse('EPIPE', 'the new recovery key could not be printed, so the old one is kept');
     await output.drained();
     const kept = both.filter((each) => !old.includes(each));
-    warnOfOutdated(context, old.length === 0 ? added : await send(keyring, client, action, both, kept));
+    const lastAnswer = old.length === 0 ? added : await send(keyring, client, action, both, kept);
+    warnOfOutdated(context, lastAnswer);
     if (old.length > 0) output.line('The old recovery key is removed.');
   };
   await context.open(work, { showsProgress: false });

@@ -23,7 +23,7 @@ import {
   placesOf,
   printRecoveryKey,
 } from '../../keys/read-secret.js';
-import { beginAction } from '../../shared/audited.js';
+import { recordSuccess } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import type { Work } from '../../shared/with-pool.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
@@ -33,7 +33,8 @@ export const init = command('init', 'create a pool from empty directories, each 
     '<NAME>': "the pool's name: letters, digits, dots, dashes and underscores",
     '--disk <DIR...>': { about: "the directories or S3 stores that become the pool's disks", required: true },
     '--code <K+M>':
-      'the number of data and parity shards; the pool survives the loss of M disks (default: by the number of disks, 4+2 for six)',
+      'the number of data and parity shards; ' +
+      'the pool survives the loss of M disks (default: by the number of disks, 4+2 for six)',
     '--witness <DIR...>': 'small directories on other devices that store the index but no shards',
     '--zone <DIR=LABEL...>':
       'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob',
@@ -58,61 +59,61 @@ Example:
   ostraka init private --encrypt --disk /mnt/{a,b,c,d,e,f}
   ostraka init wide --disk 's3://shards/wide?endpoint=https://'{a,b,c}.example \\
     --zone a b c --witness /mnt/{x,y,z}/wide`,
-}).action(
-  async (
-    { context, folders, output, pool: name, open },
-    { disk: disks, witness: witnesses = [], zone: zones = [], encrypt, ...given },
-  ) => {
-    const groups = parseGroupAssignments(given.group ?? [], disks);
-    const code = given.code === undefined ? undefined : parseCode(given.code);
-    if (!encrypt && (given.keyFile ?? given.rememberKeyFile) !== undefined) {
-      refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
-    }
-    const layout = { folders, name, disks, code, witnesses, zones };
-    if (given.dryRun) {
-      const groupOf = disks.map(
-        (_, index) => [...groups].findLast(([, numbers]) => numbers.includes(String(index + 1)))?.[0] ?? '',
+}).action(async ({ context, folders, output, pool: name, open }, given) => {
+  const { disk: disks, witness: witnesses = [], zone: zones = [], encrypt } = given;
+  const groups = parseGroupAssignments(given.group ?? [], disks);
+  const code = given.code === undefined ? undefined : parseCode(given.code);
+  if (!encrypt && (given.keyFile ?? given.rememberKeyFile) !== undefined) {
+    refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted pool.');
+  }
+
+  const layout = { folders, name, disks, code, witnesses, zones };
+  if (given.dryRun) {
+    const groupOf = disks.map((_, index) => groupOfDisk(groups, index + 1));
+    return printSpacePreview(output, name, await previewPool(layout, groupOf));
+  }
+  const recoveryKey = newRecoveryKey(systemRandom);
+  let encryption: NewEncryption | undefined;
+  if (encrypt) {
+    const keyFile = given.rememberKeyFile ? await pathToRemember(given.keyFile) : undefined;
+    encryption = { keyFile, secrets: (directories) => firstSecrets(context, recoveryKey, directories) };
+  }
+
+  const { definition, membership, keys, warnings, notes } = await createPool({ ...layout, encryption });
+  if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
+  await recordSuccess(context, name, 'init', {
+    code: definition.code,
+    directories: placesOf(definition).directories,
+  });
+
+  output.warnings(warnings);
+  output.lines(notes);
+  const data = membership.members.filter(({ role }) => role === 'data').length;
+  const voters = membership.members.filter(({ voter }) => voter).length;
+  output.line(
+    `Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`,
+  );
+  output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
+  if (keys !== undefined) printRecoveryKey(output, recoveryKey);
+
+  const assignGroups: Work<void> = async (client) => {
+    for (const [group, numbers] of groups) await client.request({ verb: 'class-group', group, disks: numbers });
+  };
+  if (groups.size > 0) {
+    await open(assignGroups, { showsProgress: false }).catch((error: unknown) => {
+      output.warning(
+        `the groups were not stored: ${asOperatingError(error).message}. Set them with "ostraka disk group".`,
       );
-      return printSpacePreview(output, name, await previewPool(layout, groupOf));
-    }
-    const recoveryKey = newRecoveryKey(systemRandom);
-    const encryption: NewEncryption | undefined = encrypt && {
-      keyFile: given.rememberKeyFile && (await pathToRemember(given.keyFile)),
-      secrets: (directories) => firstSecrets(context, recoveryKey, directories),
-    };
-    const { definition, membership, keys, warnings, notes } = await createPool({ ...layout, encryption });
-    if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
-    await beginAction(context, name, 'init', { code: definition.code, directories: placesOf(definition).directories })(
-      'ok',
-    );
-    output.warnings(warnings);
-    output.lines(notes);
-    const data = membership.members.filter(({ role }) => role === 'data').length;
-    const voters = membership.members.filter(({ voter }) => voter).length;
-    output.line(
-      `Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`,
-    );
-    output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
-    if (keys !== undefined) printRecoveryKey(output, recoveryKey);
-    const assignGroups: Work<void> = async (client) => {
-      for (const [group, numbers] of groups) await client.request({ verb: 'class-group', group, disks: numbers });
-    };
-    if (groups.size > 0) {
-      await open(assignGroups, { showsProgress: false }).catch((error: unknown) => {
-        output.warning(
-          `the groups were not stored: ${asOperatingError(error).message}. Set them with "ostraka disk group".`,
-        );
-      });
-    }
-    output.result({
-      ...definitionReport(definition),
-      voters,
-      warnings,
-      notes,
-      ...(keys !== undefined && { recovery_key: recoveryKey }),
     });
-  },
-);
+  }
+  output.result({
+    ...definitionReport(definition),
+    voters,
+    warnings,
+    notes,
+    recovery_key: keys === undefined ? undefined : recoveryKey,
+  });
+});
 
 export const register = command(
   'import',
@@ -127,7 +128,7 @@ export const register = command(
     examples: ['--disk /mnt/a /mnt/b /mnt/c'],
   },
 ).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile, force }) => {
-  const keyFile = rememberKeyFile && (await pathToRemember(context.keyFile));
+  const keyFile = rememberKeyFile ? await pathToRemember(context.keyFile) : undefined;
   const { definition, missing } = await importPool({
     folders,
     directories,
@@ -141,7 +142,7 @@ export const register = command(
     },
   });
   const { name, code, members, settings } = definition;
-  await beginAction(context, name, 'import', { directories: placesOf(definition).directories })('ok');
+  await recordSuccess(context, name, 'import', { directories: placesOf(definition).directories });
   for (const directory of missing) {
     output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
   }
@@ -159,6 +160,15 @@ export const register = command(
 function definitionReport({ name, poolId, code, members, encryption }: PoolDefinition): Record<string, unknown> {
   const disks = members.map(({ number, id, role, directory }) => ({ number, id, role, path: directory }));
   return { pool: name, pool_id: poolId, code, encrypted: encryption !== undefined, disks };
+}
+
+/** Returns the last of the groups that list the disk, or '' if none does. */
+function groupOfDisk(groups: ReadonlyMap<string, readonly string[]>, disk: number): string {
+  let found = '';
+  for (const [group, numbers] of groups) {
+    if (numbers.includes(String(disk))) found = group;
+  }
+  return found;
 }
 
 /**
@@ -180,7 +190,8 @@ function parseGroupAssignments(given: readonly string[], disks: readonly string[
         hint: 'Give the directory as it is given with --disk.',
       });
     }
-    if (group !== '') groups.set(group, [...(groups.get(group) ?? []), String(number)]);
+    const earlier = groups.get(group) ?? [];
+    if (group !== '') groups.set(group, [...earlier, String(number)]);
   }
   return groups;
 }

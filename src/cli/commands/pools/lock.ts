@@ -59,46 +59,42 @@ until the end. A legal hold lasts until it is turned off.`,
     refuse('EINVAL', '--bypass-governance needs --until or --clear');
   }
   const changes = (until ?? clear ?? legalHold) !== undefined;
-  const wanted: SetRequest['lock'] = {
-    ...(until !== undefined && {
-      retention: { mode: compliance ? 'compliance' : 'governance', untilMs: parseEnd(until, nowMs()) },
-    }),
-    ...(clear && { retention: null }),
-    ...(legalHold && { legalHold: legalHold === 'on' }),
-    bypassGovernance,
-  };
-  await withPath(
-    context,
-    named,
-    path,
-    changes ? 'lock-set' : 'lock-show',
-    async ({ client, pool, place, path: absolute }) => {
-      const before = await client.request({ verb: 'lock-show', ...place });
-      const name = changes && named === undefined ? await nameOf(path) : undefined;
-      const totals = changes
-        ? await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before)
-        : undefined;
-      const report = changes ? await client.request({ verb: 'lock-show', ...place }) : before;
-      if (totals !== undefined && totals.refused > 0) {
-        const message = `the lock of ${plural(totals.refused, 'entry', 'entries')} was not changed: ${totals.refusal ?? ''}`;
-        const hint = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.${bypassGovernance ? '' : ` ${BYPASS_HINT}`}`;
-        throw new OperatingError('EPERM', message, { path, hint });
-      }
-      print(output, path, report, totals);
-      output.result({
-        pool,
-        path: absolute,
-        ...report,
-        ...(totals && { changed: totals.changed, unchanged: totals.unchanged }),
-      });
-    },
-  );
+  let retention: SetRequest['lock']['retention'];
+  if (until !== undefined) {
+    retention = { mode: compliance ? 'compliance' : 'governance', untilMs: parseEnd(until, nowMs()) };
+  }
+  if (clear) retention = null;
+  const isHeld = legalHold === undefined ? undefined : legalHold === 'on';
+  const wanted = { retention, legalHold: isHeld, bypassGovernance };
+
+  const verb = changes ? 'lock-set' : 'lock-show';
+  await withPath(context, named, path, verb, async ({ client, pool, place, path: absolute }) => {
+    const before = await client.request({ verb: 'lock-show', ...place });
+    if (!changes) {
+      print(output, path, before, undefined);
+      return output.result({ pool, path: absolute, ...before });
+    }
+
+    const name = named === undefined ? await nameOf(path) : undefined;
+    const totals = await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before);
+    const report = await client.request({ verb: 'lock-show', ...place });
+    if (totals.refused > 0) {
+      const entries = plural(totals.refused, 'entry', 'entries');
+      const others = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.`;
+      const hint = bypassGovernance ? others : `${others} ${BYPASS_HINT}`;
+      const message = `the lock of ${entries} was not changed: ${totals.refusal ?? ''}`;
+      throw new OperatingError('EPERM', message, { path, hint });
+    }
+    print(output, path, report, totals);
+    output.result({ pool, path: absolute, ...report, changed: totals.changed, unchanged: totals.unchanged });
+  });
 });
 
 /** Returns the directory and the name that `path` leads to. A file with several names is recorded under this one. */
 async function nameOf(path: string): Promise<SetRequest['name']> {
   try {
-    const real = (await realpath(path, { encoding: 'buffer' })).toString('latin1');
+    const bytes = await realpath(path, { encoding: 'buffer' });
+    const real = bytes.toString('latin1');
     const { ino } = await stat(Buffer.from(dirname(real), 'latin1'));
     // The directory above the mount's root belongs to another file system, whose numbers may be of any size.
     return Number.isSafeInteger(ino) && ino > 0 ? { parent: ino, name: basename(real) } : undefined;
@@ -148,8 +144,7 @@ function print(output: Output, path: string, report: LockReport, totals: Totals 
   if (report.append_only) output.line('  append-only (chattr +a)');
   if (report.holds_locks) output.line(`  It holds entries that are locked ${formatLockEnd(belowUntil)}.`);
   if (totals !== undefined) {
-    output.line(
-      `Changed ${plural(totals.changed, 'lock')}${totals.unchanged > 0 ? `; ${totals.unchanged} needed no change` : ''}.`,
-    );
+    const others = totals.unchanged > 0 ? `; ${totals.unchanged} needed no change` : '';
+    output.line(`Changed ${plural(totals.changed, 'lock')}${others}.`);
   }
 }

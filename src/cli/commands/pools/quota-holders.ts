@@ -33,9 +33,8 @@ async function unixId({ remote }: Context, kind: 'uid' | 'gid', text: string): P
   if (remote !== undefined) {
     invalid(option, text, 'With --endpoint, give a number: the other machine may have other names.');
   }
-  const found = await promisify(execFile)('getent', [kind === 'uid' ? 'passwd' : 'group', '--', text]).catch(
-    ignoreFailure,
-  );
+  const database = kind === 'uid' ? 'passwd' : 'group';
+  const found = await promisify(execFile)('getent', [database, '--', text]).catch(ignoreFailure);
   const id = found?.stdout.split(':')[2];
   if (id !== undefined) return parseOwnerId(id, option);
   const hint = kind === 'uid' ? 'Give the uid as a number, or use --user for an S3 user.' : 'Give the gid as a number.';

@@ -124,11 +124,8 @@ hard link from one quota into another also fails with EXDEV.`,
   ).action(async ({ context, output }, { pool, dir = '', ...given }) => {
     const holder = await holderOf(context, given);
     if (holder !== undefined) {
-      print(
-        output,
-        await context.read((client) => usageOf(client, holder)),
-        `There is no quota for ${holder.kind} ${holder.name}.`,
-      );
+      const usage = await context.read((client) => usageOf(client, holder));
+      print(output, usage, `There is no quota for ${holder.kind} ${holder.name}.`);
       return;
     }
     const { quotas } = await withPath(context, pool, dir, 'quota-show', ({ client, place }) =>
@@ -142,13 +139,14 @@ hard link from one quota into another also fails with EXDEV.`,
     examples: ['photos', 'photos --all --json'],
   }).action(async ({ context, output, remote, title }, { pool, all: wantsAll = !output.wantsJson }) => {
     const read = async (client: Client): Promise<readonly Shown[]> =>
-      wantsAll ? all(client, output) : directoryQuotas(client);
+      wantsAll ? allQuotas(client, output) : directoryQuotas(client);
     const found: Shown[] = [];
     const isShown = ({ mountpoint }: StatusReport): boolean => mountpoint !== null || remote !== undefined;
-    for (const name of pool === undefined
-      ? (await allPools(context, true)).filter(isShown).map((each) => each.pool)
-      : [pool]) {
-      found.push(...(await withPool(context, name, title, read, { quiet: true })));
+    const reports = pool === undefined ? await allPools(context, true) : [];
+    const names = pool === undefined ? reports.filter(isShown).map((each) => each.pool) : [pool];
+    for (const name of names) {
+      const quotas = await withPool(context, name, title, read, { quiet: true });
+      found.push(...quotas);
     }
     print(output, found, 'There are no quotas. Create one with "ostraka quota set".');
   }),
@@ -182,29 +180,36 @@ function setDirectory(
         hint: 'Only a directory can have a quota.',
       });
     }
+
+    const set = await client.request({ verb: 'quota-set', ...place, ...limits });
     // The directory's own quota is the innermost one.
-    let [own] = (await client.request({ verb: 'quota-set', ...place, ...limits })).quotas;
-    for (const ino = place.ino ?? own?.directory; own !== undefined && own.directory === ino;) {
+    let own = set.quotas[0];
+    const ino = place.ino ?? own?.directory;
+    while (own !== undefined && own.directory === ino) {
       if (!wait || own.state === 'active') return own;
       await systemClock.sleep(POLL_MS);
-      [own] = (await client.request({ verb: 'quota-show', ino })).quotas;
+      const shown = await client.request({ verb: 'quota-show', ino });
+      own = shown.quotas[0];
     }
     return refuse('ENOENT', 'the quota was cleared, or the directory was removed, while this command ran');
   });
 }
 
 async function usageOf(client: Client, { kind, name }: Holder): Promise<readonly QuotaUsage[]> {
-  return (await client.request({ verb: 'quota-usage', after: '', kind, name })).items;
+  const { items } = await client.request({ verb: 'quota-usage', after: '', kind, name });
+  return items;
 }
 
 function setHolder({ open, output }: Session, holder: Holder, limits: Limits, wait: boolean): Promise<QuotaUsage> {
   const work = async (client: Client): Promise<QuotaUsage> => {
     if (holder.kind === 'bucket') await client.request({ verb: 'quota-set', bucket: holder.name, ...limits });
     else await client.request({ verb: 'quota-owner-set', ...holder.fields, ...limits });
-    for (; ; await systemClock.sleep(POLL_MS)) {
-      const [own = refuse('ENOENT', 'the quota was cleared while this command ran')] = await usageOf(client, holder);
+    for (;;) {
+      const [own] = await usageOf(client, holder);
+      if (own === undefined) refuse('ENOENT', 'the quota was cleared while this command ran');
       if (!wait || own.state !== 'counting') return own;
       output.progress('Counting', { details: [plural(own.inodes_used, 'inode'), formatBytes(own.bytes_used)] });
+      await systemClock.sleep(POLL_MS);
     }
   };
   return open(work, { quiet: { verb: 'quota-owner-set' } }).finally(() => output.endProgress());
@@ -213,14 +218,15 @@ function setHolder({ open, output }: Session, holder: Holder, limits: Limits, wa
 async function clearHolder({ send, output, pool }: Session, { kind, name, fields }: Holder): Promise<void> {
   if (kind === 'bucket') {
     await send({ verb: 'quota-clear', bucket: name });
-  } else if (!(await send({ verb: 'quota-owner-clear', ...fields })).cleared) {
-    refuse('ENOENT', `${kind} ${name} has no quota`, '"ostraka quota list" shows all quotas.');
+  } else {
+    const { cleared } = await send({ verb: 'quota-owner-clear', ...fields });
+    if (!cleared) refuse('ENOENT', `${kind} ${name} has no quota`, '"ostraka quota list" shows all quotas.');
   }
   output.line(`Removed the quota of ${kind} ${name}.`);
   output.result({ pool, kind, name });
 }
 
-async function all(client: Client, output: Output): Promise<Shown[]> {
+async function allQuotas(client: Client, output: Output): Promise<Shown[]> {
   const directories = await directoryQuotas(client);
   const buckets = new Set(directories.map(({ bucket }) => bucket));
   const others = await allPages(client, 'quota-usage').catch((thrown: unknown) => {
@@ -239,12 +245,10 @@ function print(output: Output, quotas: readonly Shown[], empty: string): void {
     const share = max === 0 ? 'full' : `${Math.floor((100 * used) / max)} %`;
     return [format(used), format(max), used >= max ? output.colours.red(share) : share];
   };
-  const holder = (each: Shown): string =>
-    'kind' in each
-      ? `${each.kind} ${each.name}`
-      : each.bucket === undefined
-        ? each.path
-        : `${each.path} (bucket ${each.bucket})`;
+  const holder = (each: Shown): string => {
+    if ('kind' in each) return `${each.kind} ${each.name}`;
+    return each.bucket === undefined ? each.path : `${each.path} (bucket ${each.bucket})`;
+  };
   const state = (each: Shown): string => {
     if (each.state !== 'active' || !isNearlyFull(each)) return each.state;
     return usedShare(each) >= 1 ? output.colours.red('full') : output.colours.yellow('nearly full');

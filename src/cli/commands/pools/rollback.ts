@@ -44,16 +44,19 @@ exit code is then 1. If the command is interrupted, run it again.`,
   },
 ).action(({ context, output, pool, remote, open }, { snapshot, path: given, yes }) =>
   open(async (client) => {
-    const mountpoint = (remote ? null : (await requestStatus(client)).mountpoint) ?? (await lastMountpoint(context));
+    const status = remote ? undefined : await requestStatus(client);
+    const mountpoint = status?.mountpoint ?? (await lastMountpoint(context));
     const name = await counterpart(context, client, snapshot);
     const target = { name, path: given === undefined ? [] : await sourceNames(given, mountpoint, snapshot) };
     const path = `/${target.path.join('/')}`;
     const what = target.path.length === 0 ? `pool "${pool}"` : `${path} in pool "${pool}"`;
     if (!yes) await confirm(output, client, target, what);
+
     const { state, failures, omissions } = await rollBack(output, client, target);
     const { present, restored, removed, moved, failed, omitted } = state;
     output.line(`Rolled ${what} back to snapshot "${name}": ${totalsText(state).join(', ')}.`);
     const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
+    // The pool of partition 0 has the name of the cluster, which may stand for all partitions.
     const own = context.partitions === 'one' && !/\.\d+$/.test(pool) ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
     output.result({
@@ -95,9 +98,8 @@ async function confirm(output: Output, client: Client, target: SnapshotPath, wha
   if (!output.interactive) {
     refuse('EINVAL', 'there is no terminal to ask, so nothing was changed', 'To confirm, add --yes.');
   }
-  if (!/^y(es)?$/i.test((await output.ask('Roll back? [y/N] '))?.trim() ?? '')) {
-    refuse('ECANCELED', 'nothing was changed');
-  }
+  const answer = await output.ask('Roll back? [y/N] ');
+  if (!/^y(es)?$/i.test(answer?.trim() ?? '')) refuse('ECANCELED', 'nothing was changed');
 }
 
 const totalsText = ({ restored, removed, moved }: RollbackState): string[] => [
@@ -117,7 +119,7 @@ async function rollBack(
   let state: RollbackState = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
   try {
     for await (const page of taskPages(client, { verb: 'snapshot-rollback', ...target })) {
-      ({ state } = page);
+      state = page.state;
       for (const item of page.items) {
         output.warning(`${item.path}: ${item.reason}`);
         const kept = item.kind === undefined ? failures : omissions;
@@ -133,8 +135,9 @@ async function rollBack(
   } catch (thrown) {
     const { code, message, hint } = asOperatingError(thrown);
     if (state.present === null) throw thrown;
+    const remedy = `Run the command again to finish it. Snapshot "${state.present}" holds the state before it.`;
     throw new OperatingError(code, `the rollback is incomplete: ${message}`, {
-      hint: `${hint ?? ''} Run the command again to finish it. Snapshot "${state.present}" holds the state before it.`.trim(),
+      hint: `${hint ?? ''} ${remedy}`.trim(),
     });
   }
   return { state, failures, omissions };

@@ -40,8 +40,10 @@ ${settingKeys.map(settingHelp).join('\n')}`,
   let changed = parseChanges(changes, {});
   // Only the daemon knows the defaults of the caches.
   if (changes.some((text) => text.endsWith('=default')) && CACHE_FIELDS.some((field) => field in changed)) {
-    changed = parseChanges(changes, (await exchange(context, {})).defaults ?? {});
+    const current = await exchange(context, {});
+    changed = parseChanges(changes, current.defaults ?? {});
   }
+
   const { settings: stored, defaults = {}, warnings = [] } = await exchange(context, changed);
   output.warnings(warnings);
   const values = effectiveSettings({ ...defaults, ...stored });
@@ -61,7 +63,8 @@ ${settingKeys.map(settingHelp).join('\n')}`,
 
 function settingHelp({ key, alias, summary, values }: SettingKey): string {
   const lines = [summary, `(${values})`].flatMap((text) => wrapWords(text, HELP_TEXT_COLUMNS));
-  return [`  ${key}${alias === undefined ? '' : ` (or ${alias})`}`, ...lines.map((line) => `    ${line}`)].join('\n');
+  const heading = alias === undefined ? key : `${key} (or ${alias})`;
+  return [`  ${heading}`, ...lines.map((line) => `    ${line}`)].join('\n');
 }
 
 function parseChanges(changes: readonly string[], defaults: StoredSettings): StoredSettings {
@@ -70,7 +73,8 @@ function parseChanges(changes: readonly string[], defaults: StoredSettings): Sto
     const at = text.indexOf('=');
     const key = settingKey(text.slice(0, at));
     const value = text.slice(at + 1);
-    Object.assign(changed, key.parse(value === 'default' ? key.format(effectiveSettings(defaults)) : value));
+    const wanted = value === 'default' ? key.format(effectiveSettings(defaults)) : value;
+    Object.assign(changed, key.parse(wanted));
   }
   return changed;
 }
@@ -93,13 +97,15 @@ async function exchange(
     notePending(answer);
     return answer;
   }
+
   const definition = await readDefinition(folders, name);
   const changes = Object.keys(changed).length > 0;
   const keepLocally = async (): Promise<StoredSettings> => {
     if (!changes) return definition.settings;
     const change = (): Promise<PoolDefinition> =>
       changeDefinition(folders, name, (before) => ({ ...before, settings: { ...before.settings, ...changed } }));
-    return (await audited(context, name, 'settings', { settings: changed, local: true }, change)).settings;
+    const stored = await audited(context, name, 'settings', { settings: changed, local: true }, change);
+    return stored.settings;
   };
   const pool = { mounted: false, reached: false };
   const work: Work<AnswerOf<'settings'>> = (client, { unmounted }) => {
@@ -114,14 +120,15 @@ async function exchange(
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     const needsKey = definition.encryption !== undefined || context.keyFile !== undefined;
+    const stayedLocked = needsKey && !pool.reached && context.unlocked === undefined;
     // A missing or wrong key must change nothing.
-    if (needsKey && !pool.reached && context.unlocked === undefined && code !== 'ENXIO' && code !== 'EBUSY') {
-      throw thrown;
-    }
+    if (stayedLocked && code !== 'ENXIO' && code !== 'EBUSY') throw thrown;
+
     const settings = await keepLocally();
     const problem = `the settings could not be ${changes ? 'stored on' : 'read from'} the disks: ${message}`;
     const consequence = changes
-      ? "The change is only in this machine's pool definition. It is stored when the pool is next opened for writing here."
+      ? "The change is only in this machine's pool definition. " +
+        'It is stored when the pool is next opened for writing here.'
       : "These are the values in this machine's pool definition.";
     if (changes && pool.mounted) refuse(code, problem, consequence);
     output.warning(`${problem}. ${consequence}`);

@@ -28,7 +28,9 @@ export async function targetNames(text: string, mountpoint: string | undefined, 
   // The user who writes "--to /tmp/old" expects the machine's /tmp, and would not find the files in the pool's.
   if (isLocal && !mounted && isAbsolute(text) && first !== undefined && (await exists(`/${first}`))) {
     throw new OperatingError('EINVAL', `${text} is outside the pool`, {
-      hint: `To copy files out of the pool, use cp on ${CONTROL_NAME}/${SNAPSHOTS_NAME}. For that path inside the pool, omit the first slash.`,
+      hint:
+        `To copy files out of the pool, use cp on ${CONTROL_NAME}/${SNAPSHOTS_NAME}. ` +
+        'For that path inside the pool, omit the first slash.',
     });
   }
   return names;

@@ -71,7 +71,8 @@ exactly the same moment, and if one partition fails, the others keep theirs.`,
     examples: ['photos', 'photos before-upgrade'],
   }).action(async ({ context, output, pool, ask }, { snapshot: name, all }) => {
     if (all) return createAll(context, name ?? timeName(nowSeconds(), () => false));
-    output.line(`Created snapshot "${(await ask({ verb: 'snapshot-create', name })).name}" of pool "${pool}".`);
+    const created = await ask({ verb: 'snapshot-create', name });
+    output.line(`Created snapshot "${created.name}" of pool "${pool}".`);
   }),
   remoteCommand('list', 'list the snapshots, and the space that deleting each would free', {
     span: 'own',
@@ -102,9 +103,11 @@ has two lines. The files in a renamed directory have none. A changed file with
 hard links has a line for each name.`,
     examples: ['photos monday', 'photos monday tuesday | grep ^removed'],
   }).action(({ context, output, read }, { a, b }) =>
-    read(async (client) =>
-      diff(output, client, await counterpart(context, client, a), b && (await counterpart(context, client, b))),
-    ),
+    read(async (client) => {
+      const from = await counterpart(context, client, a);
+      const to = b ? await counterpart(context, client, b) : b;
+      return diff(output, client, from, to);
+    }),
   ),
   remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
     span: 'found',
@@ -133,14 +136,17 @@ the exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
   }).action(({ context, output, pool, remote, open }, { oldPermissions, ...given }) =>
     open(async (client) => {
-      const mounted = remote ? null : (await requestStatus(client)).mountpoint;
+      const status = remote ? undefined : await requestStatus(client);
+      const mounted = status?.mountpoint;
       const mountpoint = mounted ?? (await lastMountpoint(context));
       const path = await sourceNames(given.path, mountpoint, given.snapshot);
       const name = await counterpart(context, client, given.snapshot);
       const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !remote);
       const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
       const { failures, omissions, ...totals } = await restore(output, client, request);
-      output.line(`Restored ${totalsText(totals).join(', ')}, at ${[mounted ?? '', ...to].join('/') || '/'}.`);
+
+      const destination = [mounted ?? '', ...to].join('/') || '/';
+      output.line(`Restored ${totalsText(totals).join(', ')}, at ${destination}.`);
       output.result({
         pool,
         snapshot: name,
@@ -161,8 +167,11 @@ the exit code is then 1. If the command is interrupted, run it again.`,
         output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
         process.exitCode = exitCodes.failed.code;
       }
+
       // A later partition may bring back a bucket that this one could not. A second pass then writes the keys there.
-      return String(given.to === undefined && omissions.some(({ kind }) => kind === 'bucket'));
+      // `runInPartitions` makes that pass if the partitions return different marks.
+      const lacksBucket = given.to === undefined && omissions.some(({ kind }) => kind === 'bucket');
+      return lacksBucket ? 'bucket missing' : 'no bucket missing';
     }),
   ),
   rollback,
@@ -176,9 +185,10 @@ rest in the background, or at its next start.`,
     examples: ['photos monday'],
   }).action(async ({ context, output, pool, open }, { snapshot: name, all }) => {
     if (all) {
-      return whereFound(context, name, 'is deleted', async (client) => ({
-        freed_bytes: (await deleteSnapshot(output, client, name)).done_bytes,
-      }));
+      return whereFound(context, name, 'is deleted', async (client) => {
+        const deletion = await deleteSnapshot(output, client, name);
+        return { freed_bytes: deletion.done_bytes };
+      });
     }
     const { done_bytes: freed } = await open((client) => deleteSnapshot(output, client, name));
     output.line(`Deleted snapshot "${name}", which freed ${formatBytes(freed)}.`);
@@ -233,14 +243,18 @@ a count deletes snapshots at once. --off keeps them all.`,
   }).action(async ({ context, output, pool, open }, given) => {
     const wanted = PERIODS.flatMap((period) => (given[period] === undefined ? [] : [[period, given[period]] as const]));
     if (given.off && wanted.length > 0) refuse('EINVAL', '--off cannot be combined with a count');
-    const counts = given.off ? NO_SCHEDULE : wanted.length === 0 ? undefined : Object.fromEntries(wanted);
+    let counts: ScheduleChange | undefined;
+    if (given.off) counts = NO_SCHEDULE;
+    else if (wanted.length > 0) counts = Object.fromEntries(wanted);
     if (given.all) return scheduleAll(context, counts);
+
     const request = { verb: 'snapshot-schedule', counts } as const;
     const { schedule, failure, unmounted } = await open(
-      async (client, opened) => ({ ...opened, ...(await client.request(request)) }),
-      {
-        quiet: request,
+      async (client, opened) => {
+        const answer = await client.request(request);
+        return { ...opened, ...answer };
       },
+      { quiet: request },
     );
     printSchedule(output, { pool, ...schedule, failure }, counts !== undefined);
     output.result({ pool, ...schedule });
@@ -266,7 +280,9 @@ function printSchedule(
 async function scheduleAll(session: Session, counts: ScheduleChange | undefined): Promise<void> {
   // The default comes first, so that a partition that is added meanwhile gets the change in one way or the other.
   if (counts !== undefined) {
-    await partitionPools(session).then(() => session.send({ verb: 'snapshot-schedule-default', counts }));
+    // This refuses a name that is not that of a cluster.
+    await partitionPools(session);
+    await session.send({ verb: 'snapshot-schedule-default', counts });
   }
   const reports = await inPartitions(session, async (client) => {
     const { schedule, failure } = await client.request({ verb: 'snapshot-schedule', counts });
@@ -298,8 +314,10 @@ async function whereFound(
   work: (client: Client) => Promise<object>,
 ): Promise<void> {
   const results = await inPartitions(context, async (client) => {
-    const found = (await findSnapshot(client, name)) !== undefined;
-    return { name, found, ...(found && (await work(client))) };
+    const existing = await findSnapshot(client, name);
+    if (existing === undefined) return { name, found: false };
+    const result = await work(client);
+    return { name, found: true, ...result };
   });
   output.lines(
     results.map(({ pool, found }) => `Snapshot "${name}" of pool "${pool}" ${found ? outcome : 'does not exist'}.`),
@@ -365,7 +383,8 @@ async function deleteSnapshot(output: Output, client: Client, name: string): Pro
 
 function differenceLine({ change, type, path, from }: DifferenceReport): string {
   const shown = (text: string): string => (type === 'directory' && text !== '/' ? `${text}/` : text);
-  return `${change.padEnd(7)}  ${from === null ? '' : `${shown(from)} -> `}${shown(path)}`;
+  const paths = from === null ? shown(path) : `${shown(from)} -> ${shown(path)}`;
+  return `${change.padEnd(7)}  ${paths}`;
 }
 
 /** Prints as it goes, so that its memory does not grow with the number of files. */

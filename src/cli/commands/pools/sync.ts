@@ -51,20 +51,21 @@ export const sync = command('sync', 'wait until everything written so far is dur
  */
 async function fsyncAll(output: Output, mountpoint: string, paths: readonly string[]): Promise<OperatingError[]> {
   const failures: OperatingError[] = [];
-  let next = 0;
+  // The workers share this iterator, so each path goes to one of them.
+  const remaining = paths.values();
   const progress = new Progress(systemClock);
   progress.totalItems = paths.length;
   const work = async (): Promise<void> => {
-    for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
-      await fsyncFile(Buffer.concat([Buffer.from(mountpoint + '/'), Buffer.from(path, 'latin1')])).catch(
-        (error: unknown) => {
-          failures.push(asOperatingError(error));
-        },
-      );
+    for (const path of remaining) {
+      const name = Buffer.concat([Buffer.from(mountpoint + '/'), Buffer.from(path, 'latin1')]);
+      await fsyncFile(name).catch((error: unknown) => {
+        failures.push(asOperatingError(error));
+      });
       progress.advance(0, 1);
     }
   };
-  await ticking(PROGRESS_INTERVAL_MS, Promise.all(Array.from({ length: FSYNCS_IN_FLIGHT }, work)), () => {
+  const workers = Array.from({ length: FSYNCS_IN_FLIGHT }, work);
+  await ticking(PROGRESS_INTERVAL_MS, Promise.all(workers), () => {
     const { doneItems: done, secondsLeft } = progress;
     output.progress('sync', {
       fraction: done / paths.length,

@@ -22,11 +22,12 @@ export const where = remoteCommand('where', 'show which disks a file is on, shar
   },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],
 }).action(async ({ context, output }, { pool: named, file }) => {
-  const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => ({
-    pool,
-    ...(await ask(client, place)),
-  }));
-  output.result({ file, ...found, compression_ratio: compressionRatio(...sizesOf(found.blobs)) });
+  const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => {
+    const answer = await ask(client, place);
+    return { pool, ...answer };
+  });
+  const { fileBytes, storedBytes } = sizesOf(found.blobs);
+  output.result({ file, ...found, compression_ratio: compressionRatio(fileBytes, storedBytes) });
   print(output, file, found);
 });
 
@@ -35,7 +36,8 @@ async function ask(client: Client, place: Place): Promise<Omit<WhereAnswer, 'nex
   const blobs = new Map<number, BlobPlace>();
   const disks = new Map<number, string>();
   let merged: WhereAnswer | undefined;
-  for (let from: number | null = 0; from !== null;) {
+  let from: number | null = 0;
+  while (from !== null) {
     const page: WhereAnswer = await client.request({ verb: 'where', ...place, from });
     for (const each of page.blobs) {
       blobs.set(each.blob, { ...each, file_bytes: each.file_bytes + (blobs.get(each.blob)?.file_bytes ?? 0) });
@@ -48,6 +50,7 @@ async function ask(client: Client, place: Place): Promise<Omit<WhereAnswer, 'nex
     };
     from = page.next;
   }
+
   const { size = 0, pending_bytes = 0, extents = 0, inline_bytes = 0 } = merged ?? {};
   const sorted = [...disks].sort(([a], [b]) => a - b).map(([number, path]) => ({ number, path }));
   return {
@@ -62,21 +65,22 @@ async function ask(client: Client, place: Place): Promise<Omit<WhereAnswer, 'nex
 }
 
 /** Returns the size of the file's data in these blobs, and its share of their stored size. */
-function sizesOf(blobs: readonly BlobPlace[]): [fileBytes: number, storedBytes: number] {
+function sizesOf(blobs: readonly BlobPlace[]): { fileBytes: number; storedBytes: number } {
   let fileBytes = 0;
   let storedBytes = 0;
   for (const { file_bytes: bytes, content_bytes: content = 1, stored_bytes: stored = 1 } of blobs) {
     fileBytes += bytes;
     storedBytes += content === 0 ? bytes : (bytes * stored) / content;
   }
-  return [fileBytes, Math.round(storedBytes)];
+  return { fileBytes, storedBytes: Math.round(storedBytes) };
 }
 
 /** Names the shards of a blob that a disk holds: D0, D1 … for data and P0, P1 … for parity. */
 function shardText({ shards, code }: BlobPlace, disk: number): string {
   if (shards.length === 0) return '·';
   const { k } = parseCode(code);
-  const here = shards.flatMap((each, i) => (each === disk ? [i < k ? `D${i}` : `P${i - k}`] : []));
+  const nameOf = (shard: number): string => (shard < k ? `D${shard}` : `P${shard - k}`);
+  const here = shards.flatMap((each, shard) => (each === disk ? [nameOf(shard)] : []));
   return here.length === 0 ? '·' : here.join(' ');
 }
 
@@ -84,12 +88,15 @@ function print(output: Output, file: string, { blobs, disks, ...found }: Omit<Wh
   const codes = [...new Set(blobs.map(({ code }) => code))].join(', ');
   const parts = [`${formatBytes(found.size)} in ${plural(found.extents, 'extent')}`];
   if (blobs.length > 0) parts.push(`${plural(blobs.length, 'blob')} (${codes})`);
-  if (blobs.some(({ compressed }) => compressed)) parts.push(formatCompressed(...sizesOf(blobs)));
-  const others = [...new Set(blobs.flatMap((each) => (each.class === found.class ? [] : (each.class ?? []))))].join(
-    ', ',
-  );
+  if (blobs.some(({ compressed }) => compressed)) {
+    const { fileBytes, storedBytes } = sizesOf(blobs);
+    parts.push(formatCompressed(fileBytes, storedBytes));
+  }
   if (found.class !== undefined) {
-    parts.push(`class ${found.class}${others === '' ? '' : `, with data still in ${others}`}`);
+    const classes = new Set(blobs.flatMap((each) => each.class ?? []));
+    const others = [...classes].filter((name) => name !== found.class).join(', ');
+    const unconverted = others === '' ? '' : `, with data still in ${others}`;
+    parts.push(`class ${found.class}${unconverted}`);
   }
   for (const lender of new Set(blobs.flatMap((each) => each.lender ?? []))) {
     parts.push(`data stored by partition ${lender}`);
@@ -98,6 +105,7 @@ function print(output: Output, file: string, { blobs, disks, ...found }: Omit<Wh
   if (found.pending_bytes > 0) parts.push(`${formatBytes(found.pending_bytes)} not committed yet`);
   output.line(`${output.colours.bold(file)}: ${parts.join('; ')}`);
   if (blobs.length === 0) return;
+
   const missing = blobs.reduce((sum, { shards }) => sum + shards.filter((disk) => disk === null).length, 0);
   output.line();
   const rowOf = (each: BlobPlace): Cell[] => [

@@ -48,9 +48,8 @@ const isEmpty = (change: object): boolean => Object.values(change).every((value)
 const switchUser = (name: 'disable' | 'enable', description: string): Declared =>
   remoteCommand(name, description, { takes: { ...POOL, '<USER>': 'the user' }, examples: ['photos alice'] }).action(
     async ({ output, ask }, { user }) => {
-      output.line(
-        `The user "${user}" is ${stateOf(await ask({ verb: 'user-set', name: user, disabled: name === 'disable' }))}.`,
-      );
+      const changed = await ask({ verb: 'user-set', name: user, disabled: name === 'disable' });
+      output.line(`The user "${user}" is ${stateOf(changed)}.`);
     },
   );
 
@@ -68,10 +67,13 @@ By default, the user's files belong to the owner of the pool's daemon. If that
 is root, they belong to uid and gid 65534 (nobody).`,
     examples: ['photos alice --policy read-only', 'photos bob --group staff --uid 1001'],
   }).action(async ({ output, ask }, given) => {
-    printUser(
-      output,
-      await ask({ verb: 'user-create', name: given.user, ...userChange(given), reuseName: given.reuseName }),
-    );
+    const created = await ask({
+      verb: 'user-create',
+      name: given.user,
+      ...userChange(given),
+      reuseName: given.reuseName,
+    });
+    printUser(output, created);
   }),
   remoteCommand('import', 'import the users, groups, policies and service accounts of MinIO', {
     takes: {
@@ -90,7 +92,8 @@ and the valid keys that MinIO no longer has, and then exits with ${exitCodes.fai
 It can be repeated, and deletes nothing.`,
     examples: ['photos old-iam-info.zip --dry-run', 'photos old-iam-info.zip --root-user minioadmin'],
   }).action(async ({ output, ask }, { archive: file, rootUser, replace, disableMissing, dryRun, uid, gid }) => {
-    const archive = (await readBytes(file, 'zip archive', IAM_ARCHIVE_BYTES_MAX)).toString('base64');
+    const bytes = await readBytes(file, 'zip archive', IAM_ARCHIVE_BYTES_MAX);
+    const archive = bytes.toString('base64');
     const tick = (): void =>
       output.progress('import', { message: 'going through the policies, groups, users and keys' });
     const importing = ask({ verb: 'user-import', archive, rootUser, replace, disableMissing, dryRun, uid, gid });
@@ -186,9 +189,8 @@ const switchKey = (name: 'disable' | 'enable', description: string): Declared =>
   remoteCommand(name, description, { takes: KEY, examples: [`photos ${EXAMPLE_KEY}`] }).action(
     async ({ output, ask }, { access_key: id }) => {
       const found = await ask({ verb: 'key-set', id, disabled: name === 'disable' });
-      output.line(
-        `The access key ${id} of user "${found.user}" ${found.state === 'active' ? 'is enabled' : validity(found)}.`,
-      );
+      const state = found.state === 'active' ? 'is enabled' : validity(found);
+      output.line(`The access key ${id} of user "${found.user}" ${state}.`);
     },
   );
 
@@ -215,8 +217,8 @@ another server.`,
       'photos app --access-key app --secret-file secret.txt',
     ],
   }).action(async ({ output, ask }, { user, reuseName, expires, accessKey, secretFile, ...given }) => {
-    const secretKey =
-      secretFile === undefined ? undefined : (await readDocument(secretFile, 'secret')).replace(/[\r\n]+$/, '');
+    const secretText = secretFile === undefined ? undefined : await readDocument(secretFile, 'secret');
+    const secretKey = secretText?.replace(/[\r\n]+$/, '');
     const made = await ask({
       verb: 'key-create',
       user,
@@ -231,7 +233,7 @@ another server.`,
   remoteCommand('list', 'list the access keys, without their secrets', { takes: POOL }).action(
     async ({ output, read }) => {
       const all = await read((client) => allPages(client, 'key-list'));
-      all.sort((a, b) => (a.user === b.user ? a.created_at - b.created_at : a.user < b.user ? -1 : 1));
+      all.sort(byUserAndAge);
       const head = ['USER', 'ACCESS KEY', 'ADMIN', 'UID', 'GID', 'CREATED', 'STATE', 'EXPIRES'];
       output.list(all, noneYet('access keys', 'key'), head, keyRow, [3, 4]);
     },
@@ -258,23 +260,28 @@ only if --expires is given.`,
     takes: KEY,
     examples: [`photos ${EXAMPLE_KEY}`],
   }).action(async ({ output, ask }, { access_key: id }) => {
-    output.line(`Deleted the access key ${id} of user "${(await ask({ verb: 'key-delete', id })).user}".`);
+    const deleted = await ask({ verb: 'key-delete', id });
+    output.line(`Deleted the access key ${id} of user "${deleted.user}".`);
   }),
 ]);
+
+function byUserAndAge(a: KeyReport, b: KeyReport): number {
+  if (a.user === b.user) return a.created_at - b.created_at;
+  return a.user < b.user ? -1 : 1;
+}
 
 function validity({ state, expires_at: expires }: KeyReport): string {
   if (state === 'disabled') return 'is disabled';
   if (state === 'secret-lost') return 'is refused, because its secret is lost';
   if (state === 'user-disabled') return 'is refused while its user is disabled';
-  return expires === null
-    ? 'never expires'
-    : `${state === 'expired' ? 'expired' : 'expires'} at ${formatTime(expires)}`;
+  if (expires === null) return 'never expires';
+  return state === 'expired' ? `expired at ${formatTime(expires)}` : `expires at ${formatTime(expires)}`;
 }
 
 function printNewKey(output: Output, key: NewKeyReport, hasNewSecret = true): void {
-  const access = [...key.policies.map((name) => `policy ${name}`), ...key.groups.map((name) => `group ${name}`)].join(
-    ', ',
-  );
+  const policies = key.policies.map((name) => `policy ${name}`);
+  const groups = key.groups.map((name) => `group ${name}`);
+  const access = [...policies, ...groups].join(', ');
   output.line(`access_key: ${key.access_key}`);
   if (hasNewSecret) output.line(`secret_key: ${key.secret_key}`);
   output.remark(`${hasNewSecret ? 'The secret is not shown again. ' : ''}The key ${validity(key)}.`);
@@ -377,11 +384,18 @@ const ROLE_OPTIONS = {
   },
 } as const;
 
+/** An empty name stands for an empty policy, which removes the stored one. */
+async function readTrustPolicy(file: string | undefined): Promise<string | undefined> {
+  if (file === undefined || file === '') return file;
+  const document = await readDocument(file);
+  if (document === '') refuse('EINVAL', 'the trust policy is empty');
+  return document;
+}
+
 async function roleChange(
   given: Given<typeof ROLE_OPTIONS>,
 ): Promise<Omit<ControlRequest<'role-create'>, 'verb' | 'name'>> {
-  const trustPolicy =
-    given.trustPolicy && ((await readDocument(given.trustPolicy)) || refuse('EINVAL', 'the trust policy is empty'));
+  const trustPolicy = await readTrustPolicy(given.trustPolicy);
   return {
     policies: given.policy,
     trustUsers: given.trustUser,
@@ -400,9 +414,10 @@ export const role = noun('role', 'manage the roles that S3 users can assume', {
 A trusted user calls AssumeRole with the role's ARN, and gets temporary
 credentials. They have the role's policies instead of the user's.`,
     examples: ['photos reader --policy read-only --trust-user alice'],
-  }).action(async ({ output, ask }, given) =>
-    printRole(output, await ask({ verb: 'role-create', name: given.role, ...(await roleChange(given)) })),
-  ),
+  }).action(async ({ output, ask }, given) => {
+    const change = await roleChange(given);
+    printRole(output, await ask({ verb: 'role-create', name: given.role, ...change }));
+  }),
   remoteCommand('list', 'list the roles', { takes: POOL }).action(async ({ output, read }) => {
     const all = await read((client) => allPages(client, 'role-list'));
     output.list(
@@ -430,7 +445,8 @@ Options that are not given keep their values. "ostraka policy detach" undoes
 --policy.`,
     examples: ['photos reader --trust-group staff --max-session 8h'],
   }).action(async ({ output, ask, usage }, given) => {
-    const change = { ...(await roleChange(given)), untrustUsers: given.untrustUser, untrustGroups: given.untrustGroup };
+    const additions = await roleChange(given);
+    const change = { ...additions, untrustUsers: given.untrustUser, untrustGroups: given.untrustGroup };
     if (isEmpty(change)) usage('give an option to change, such as --trust-user');
     printRole(output, await ask({ verb: 'role-set', name: given.role, ...change }));
   }),

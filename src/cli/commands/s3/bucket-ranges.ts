@@ -7,8 +7,8 @@ import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, POOL } from '../../shared/parameters.js';
 
 const POLL_MS = 250;
-/** These failures end when a leader or etcd returns, so the command waits for this long before it reports them. */
-const PASSING: ReadonlySet<string> = new Set<ErrnoName>([
+/** These failures end when a leader or etcd returns. */
+const TRANSIENT_CODES: ReadonlySet<string> = new Set<ErrnoName>([
   'EAGAIN',
   'ECONNRESET',
   'ENOTCONN',
@@ -16,7 +16,8 @@ const PASSING: ReadonlySet<string> = new Set<ErrnoName>([
   'EPIPE',
   'EROFS',
 ]);
-const PATIENCE_MS = 120_000;
+/** How long such a failure may last before the command reports it. */
+const TRANSIENT_LIMIT_MS = 120_000;
 
 const TAKES = {
   ...POOL,
@@ -27,21 +28,23 @@ const TAKES = {
 
 /** Accepts 2, and the name of that partition's pool, such as big.2. */
 function parsePartition(text: string, option: string): number {
-  return Number(
-    /^(?:[a-z].*\.)?(\d{1,5})$/i.exec(text.trim())?.[1] ??
-      invalid(option, text, 'Give the number of a partition, such as 2.'),
-  );
+  const digits = /^(?:[a-z].*\.)?(\d{1,5})$/i.exec(text.trim())?.[1];
+  if (digits === undefined) invalid(option, text, 'Give the number of a partition, such as 2.');
+  return Number(digits);
+}
+
+function keysText({ start, end }: { start: string; end: string | null }): string {
+  if (start === '' && end === null) return 'all keys';
+  const from = start === '' ? '' : ` from ${JSON.stringify(start)}`;
+  const before = end === null ? '' : ` before ${JSON.stringify(end)}`;
+  return `the keys${from}${before}`;
 }
 
 export function rangeLines({ ranges, move }: Omit<RangesReport, 'bucket'>): string[] {
-  const keys = ({ start, end }: { start: string; end: string | null }): string =>
-    `${start === '' && end === null ? 'all' : 'the'} keys${start === '' ? '' : ` from ${JSON.stringify(start)}`}${end === null ? '' : ` before ${JSON.stringify(end)}`}`;
-  const lines = ranges.map((range) => `Partition ${range.partition} has ${keys(range)}.`);
+  const lines = ranges.map((range) => `Partition ${range.partition} has ${keysText(range)}.`);
   if (move === null) return lines;
-  return [
-    ...lines,
-    `Partition ${move.to} is receiving ${keys(move)}${move.error === null ? '' : `, but ${move.error.message}`}.`,
-  ];
+  const obstacle = move.error === null ? '' : `, but ${move.error.message}`;
+  return [...lines, `Partition ${move.to} is receiving ${keysText(move)}${obstacle}.`];
 }
 
 async function untilMoved({ output, pool, read }: Session, started: RangesReport): Promise<RangesReport> {
@@ -51,10 +54,11 @@ async function untilMoved({ output, pool, read }: Session, started: RangesReport
   while (report.move !== null) {
     await systemClock.sleep(POLL_MS);
     const answer = await read((client) => client.request({ verb: 'bucket-ranges', name })).catch(asOperatingError);
-    const error = answer instanceof Error ? answer : (report = answer).move?.error;
+    if (!(answer instanceof Error)) report = answer;
+    const error = answer instanceof Error ? answer : answer.move?.error;
     if (!error) {
       goodMs = systemClock.monotonicMs();
-    } else if (!PASSING.has(error.code) || systemClock.monotonicMs() > goodMs + PATIENCE_MS) {
+    } else if (!TRANSIENT_CODES.has(error.code) || systemClock.monotonicMs() > goodMs + TRANSIENT_LIMIT_MS) {
       refuse(
         'EIO',
         `the move is held up: ${error.message}`,
@@ -75,7 +79,8 @@ async function finish(session: Session, started: RangesReport, waits: boolean): 
   for (const line of rangeLines(report)) output.line(line);
   if (to !== undefined) {
     output.remark(
-      `Snapshots and backups belong to a partition. From now on, only those of partition ${to} cover the keys that move.`,
+      `Snapshots and backups belong to a partition. ` +
+        `From now on, only those of partition ${to} cover the keys that move.`,
     );
   }
   output.result({ pool, ...report });

@@ -111,14 +111,17 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
   }).action(async ({ output, ask, usage }, { bucket: name, private: isPrivate, acls, ...given }) => {
     const versioning = versioningOf(given);
     const owner = typeof given.owner === 'boolean' ? null : given.owner;
-    const policy =
-      typeof given.policy === 'string' ? await readDocument(given.policy) : given.policy === false ? null : undefined;
+    let policy: string | null | undefined;
+    if (typeof given.policy === 'string') policy = await readDocument(given.policy);
+    else if (given.policy === false) policy = null;
     if ([versioning, owner, policy, isPrivate, acls].every((each) => each === undefined)) {
       usage('give an option to change, such as --versioning');
     }
+
     const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate, acls });
     if (owner !== undefined) {
-      output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
+      const ownerText = owner === null ? 'no user' : `user "${owner}"`;
+      output.line(`Bucket "${name}" belongs to ${ownerText}.`);
     }
     if (policy !== undefined) {
       output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
@@ -138,7 +141,7 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
   }).action(async ({ output, ask }, { bucket: name }) => {
     const found = await ask({ verb: 'bucket-show', name });
     const { path, owner, ownership, policy } = found;
-    const [versioning, lock] = versioningCells(found);
+    const { versioning, lock } = versioningCells(found);
     const grants = found.acl.map(({ grantee, permission }) => `${permission} for ${grantee}`);
     output.fields({
       bucket: name,
@@ -168,7 +171,8 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
     takes: POOL,
   }).action(async ({ output, read }) => {
     const head = ['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'];
-    output.list(await read((client) => allPages(client, 'bucket-list')), noneYet('buckets', 'bucket'), head, rowOf);
+    const buckets = await read((client) => allPages(client, 'bucket-list'));
+    output.list(buckets, noneYet('buckets', 'bucket'), head, rowOf);
   }),
   ...rangeCommands,
   remoteCommand('delete', 'remove a bucket; no file is deleted', {
@@ -181,9 +185,8 @@ multipart uploads are aborted.`,
   }).action(async ({ output, pool, send }, { bucket: name, keepFiles = false }) => {
     const gone = await send({ verb: 'bucket-delete', name, keepFiles });
     const kept = keepFiles || gone.published;
-    output.line(
-      `Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`,
-    );
+    const remains = kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : '';
+    output.line(`Deleted the bucket "${name}".${remains}`);
     output.result({ pool, ...gone, files_kept: kept });
   }),
 ]);
@@ -192,11 +195,13 @@ multipart uploads are aborted.`,
 async function locate({ context, pool, remote }: Session, client: Client, path: string): Promise<number | string> {
   // An unset shell variable must not publish the whole pool.
   if (path === '') refuse('EINVAL', 'the value of --path is empty', 'Give / to publish the whole pool.');
-  const mountpoint = remote ? null : (await requestStatus(client)).mountpoint;
+  const status = remote ? undefined : await requestStatus(client);
+  const mountpoint = status?.mountpoint ?? null;
   if (mountpoint !== null) {
     const [found, root] = await Promise.all([path, mountpoint].map((each) => stat(each).catch(ignoreFailure)));
     if (found !== undefined && found.dev === root?.dev) return found.ino;
   }
+
   const place = mountpoint ?? (await lastMountpoint(context));
   if (place !== undefined && `${resolve(path)}/`.startsWith(`${place}/`)) {
     return resolve(path).slice(place.length) || '/';
@@ -214,8 +219,9 @@ async function locate({ context, pool, remote }: Session, client: Client, path: 
 function rowOf(report: BucketReport): Cell[] {
   const { bucket, path, owner, uid, gid, created_at: created } = report;
   const ids = uid === null || gid === null ? '-' : `${uid}:${gid}`;
+  const { versioning, lock } = versioningCells(report);
   // A daemon of an earlier version does not report `public`.
-  return [bucket, path ?? '?', owner, ids, formatDay(created), ...versioningCells(report), report.public ?? '?'];
+  return [bucket, path ?? '?', owner, ids, formatDay(created), versioning, lock, report.public ?? '?'];
 }
 
 /** Returns null for "none". */
@@ -242,10 +248,15 @@ function versioningOf(
 ): VersioningRequest | undefined {
   const { versioning, suspendVersioning, objectLock, retention, compliance, bypass } = given;
   if (compliance && !retention) refuse('EINVAL', '--compliance needs a period', 'Add one, as in --retention 30d.');
+  let state: VersioningRequest['state'];
+  if (suspendVersioning) state = 'suspended';
+  else if (versioning || objectLock) state = 'enabled';
+  const mode = compliance ? 'compliance' : 'governance';
   const change: VersioningRequest = {
-    state: suspendVersioning ? 'suspended' : (versioning ?? objectLock) && 'enabled',
+    state,
     objectLock,
-    defaultRetention: retention && { mode: compliance ? 'compliance' : 'governance', ...retention },
+    // null removes the default retention, and undefined keeps it.
+    defaultRetention: retention ? { mode, ...retention } : retention,
     bypass,
   };
   return Object.values(change).some((value) => value !== undefined) ? change : undefined;
@@ -257,12 +268,14 @@ type State = Partial<Pick<BucketReport, 'versioning' | 'object_lock'>>;
 function defaultText({ object_lock: lock }: State): string | undefined {
   const retention = lock?.default_retention;
   if (!retention) return undefined;
-  return `${retention.mode}, ${retention.years === null ? plural(retention.days ?? 0, 'day') : plural(retention.years, 'year')}`;
+  const period = retention.years === null ? plural(retention.days ?? 0, 'day') : plural(retention.years, 'year');
+  return `${retention.mode}, ${period}`;
 }
 
 /** Returns the cells VERSIONING and LOCK of a table. */
-function versioningCells(bucket: State): string[] {
-  return [bucket.versioning ?? '-', defaultText(bucket) ?? (bucket.object_lock ? 'enabled' : '-')];
+function versioningCells(bucket: State): { versioning: string; lock: string } {
+  const lockState = bucket.object_lock ? 'enabled' : '-';
+  return { versioning: bucket.versioning ?? '-', lock: defaultText(bucket) ?? lockState };
 }
 
 function printVersioning(output: Output, bucket: State): void {

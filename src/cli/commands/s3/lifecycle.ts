@@ -20,7 +20,7 @@ import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { repeated, type Given, POOL, unless, invalid } from '../../shared/parameters.js';
-import { nowMs, formatTime } from '../../shared/values.js';
+import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
 
 const RULE = {
@@ -113,7 +113,8 @@ lists what they would do. They take effect within a minute of this command.`,
     const buckets: LifecycleReport[] = [];
     await open(async (client) => {
       for (const bucket of await bucketsOf(client, name)) {
-        if ((await client.request({ verb: 'lifecycle-show', bucket })).held === true) {
+        const { held } = await client.request({ verb: 'lifecycle-show', bucket });
+        if (held === true) {
           buckets.push(await client.request({ verb: 'lifecycle-confirm', bucket }));
         }
       }
@@ -137,7 +138,8 @@ It also aborts the uploads that have expired by the setting upload-expiry.`,
 
 function dryRunOf({ dryRun, at }: Given<typeof DRY_RUN>): DryRun {
   if (at !== undefined && !dryRun) refuse('EINVAL', '--at needs --dry-run');
-  return dryRun && { atMs: at === undefined ? undefined : parseEnd(at, nowMs()) };
+  if (!dryRun) return undefined;
+  return { atMs: at === undefined ? undefined : parseEnd(at, nowMs()) };
 }
 
 async function documentOf(
@@ -163,9 +165,8 @@ async function bucketsOf(client: Client, bucket: string | undefined): Promise<re
 }
 
 function printRules(output: Output, { bucket, rules, held, last_pass: last }: LifecycleReport): void {
-  output.line(
-    `Bucket "${bucket}" has ${rules.length === 0 ? 'no lifecycle rules.' : `${plural(rules.length, 'lifecycle rule')}:`}`,
-  );
+  if (rules.length === 0) output.line(`Bucket "${bucket}" has no lifecycle rules.`);
+  else output.line(`Bucket "${bucket}" has ${plural(rules.length, 'lifecycle rule')}:`);
   for (const rule of rules) {
     output.line(`  ${rule.ID}${rule.Status === 'Enabled' ? '' : ' (disabled)'}: ${selectionText(rule)}`);
     for (const text of actionTexts(rule)) output.line(`    ${text}`);
@@ -186,23 +187,22 @@ function totalsText({
   aborted,
   failed,
 }: LifecycleTotals): string {
-  const counts = [
-    [expired, `${plural(expired, 'object')} deleted`],
-    [removed, `${plural(removed, 'noncurrent version')} removed`],
-    [markers, `${plural(markers, 'delete marker')} removed`],
-    [transitioned, `${plural(transitioned, 'version')} moved to another class`],
-    [aborted, `${plural(aborted, 'upload')} aborted`],
-    [failed, `${failed} failed`],
-  ] as const;
-  const texts = counts.flatMap(([count, text]) => (count === 0 ? [] : text));
+  const texts = present(
+    expired !== 0 && `${plural(expired, 'object')} deleted`,
+    removed !== 0 && `${plural(removed, 'noncurrent version')} removed`,
+    markers !== 0 && `${plural(markers, 'delete marker')} removed`,
+    transitioned !== 0 && `${plural(transitioned, 'version')} moved to another class`,
+    aborted !== 0 && `${plural(aborted, 'upload')} aborted`,
+    failed !== 0 && `${failed} failed`,
+  );
   return `${examined} examined, ${texts.join(', ') || 'nothing to do'}`;
 }
 
 function actionLine({ bucket, action, key, id, rule, storage_class: target, error }: LifecycleAction): string {
-  const details = [id === null ? [] : `id ${id}`, `rule ${rule}`, target === null ? [] : `to ${target}`]
-    .flat()
-    .join(', ');
-  return `${(error === null ? action : 'failed').padEnd(13)}  ${bucket}/${key}  (${details})${error === null ? '' : `: ${error}`}`;
+  const details = present(id !== null && `id ${id}`, `rule ${rule}`, target !== null && `to ${target}`).join(', ');
+  const outcome = error === null ? action : 'failed';
+  const line = `${outcome.padEnd(13)}  ${bucket}/${key}  (${details})`;
+  return error === null ? line : `${line}: ${error}`;
 }
 
 async function run(output: Output, client: Client, name: string | undefined, dryRun: DryRun): Promise<void> {
@@ -213,11 +213,13 @@ async function run(output: Output, client: Client, name: string | undefined, dry
       : undefined;
   const totals = noTotals();
   let count = 0;
-  for (const bucket of all ?? (await bucketsOf(client, name))) {
-    if ((await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure))?.held === true) {
-      output.warnings([`The ${heldText(bucket)}.`]);
-    }
-    for (let step = await client.request({ verb: 'lifecycle-run', bucket, dryRun }); ;) {
+  const buckets = all ?? (await bucketsOf(client, name));
+  for (const bucket of buckets) {
+    const report = await client.request({ verb: 'lifecycle-show', bucket }).catch(ignoreFailure);
+    if (report?.held === true) output.warning(`The ${heldText(bucket)}.`);
+
+    let step = await client.request({ verb: 'lifecycle-run', bucket, dryRun });
+    for (;;) {
       output.jsonItems(step.actions, count, false);
       output.lines(step.actions.map(actionLine));
       count += step.actions.length;
@@ -230,9 +232,8 @@ async function run(output: Output, client: Client, name: string | undefined, dry
     }
   }
   output.jsonItems([], count, true);
-  output.line(
-    `${dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be'}: ${totalsText(totals)}.`,
-  );
+  const verdict = dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be';
+  output.line(`${verdict}: ${totalsText(totals)}.`);
   if (totals.failed > 0) process.exitCode = exitCodes.failed.code;
 }
 
@@ -267,14 +268,19 @@ function filterOfOptions({ prefix, tag = [], largerThan, smallerThan }: RuleArgu
     ObjectSizeLessThan: sizeOf('--smaller-than', smallerThan),
   };
   const count = Object.values(conditions).filter((value) => value !== undefined).length + Tags.length;
-  return count > 1
-    ? { And: { ...conditions, Tags: Tags.length > 0 ? Tags : undefined } }
-    : { ...conditions, Tag: Tags[0] };
+  if (count <= 1) return { ...conditions, Tag: Tags[0] };
+  return { And: { ...conditions, Tags: Tags.length > 0 ? Tags : undefined } };
+}
+
+function expirationOf({ expire, expireMarkers }: RuleArguments): Rule['Expiration'] {
+  // An expiry removes lone delete markers too.
+  if (expire !== undefined) return momentOf('--expire', expire);
+  return expireMarkers ? { ExpiredObjectDeleteMarker: true } : undefined;
 }
 
 /** The daemon validates the result. @throws OperatingError EINVAL */
 export function ruleOf(id: string, options: RuleArguments): Rule {
-  const { expire, expireMarkers, expireNoncurrent, keepNoncurrent, abortUploads } = options;
+  const { expireNoncurrent, keepNoncurrent, abortUploads } = options;
   const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
     texts?.map((text) => split(option, text, /[:=]/, '30d:ARCHIVE'));
   if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) {
@@ -285,6 +291,7 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
       hint: 'Omit it to keep all versions, or add --expire-noncurrent AGE.',
     });
   }
+
   const older = {
     NoncurrentDays: expireNoncurrent === undefined ? undefined : daysOf('--expire-noncurrent', expireNoncurrent),
     NewerNoncurrentVersions: keepNoncurrent === undefined ? undefined : Number(keepNoncurrent),
@@ -293,9 +300,7 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
     ID: id,
     Status: options.disabled ? 'Disabled' : 'Enabled',
     Filter: filterOfOptions(options),
-    // An expiry removes lone delete markers too.
-    Expiration:
-      expire !== undefined ? momentOf('--expire', expire) : expireMarkers && { ExpiredObjectDeleteMarker: true },
+    Expiration: expirationOf(options),
     Transitions: moves('--transition', options.transition)?.map(([age, StorageClass]) => ({
       ...momentOf('--transition', age),
       StorageClass,
@@ -314,12 +319,12 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
 
 function selectionText(rule: Rule): string {
   const { prefix, tags, above, below } = filterOf(rule);
-  const parts = [
-    ...(prefix === '' ? [] : [`prefix "${prefix}"`]),
+  const parts = present(
+    prefix !== '' && `prefix "${prefix}"`,
     ...tags.map(({ Key, Value }) => `tag ${Key}=${Value}`),
-    ...(above === undefined ? [] : [`larger than ${formatBytes(above)}`]),
-    ...(below === undefined ? [] : [`smaller than ${formatBytes(below)}`]),
-  ];
+    above !== undefined && `larger than ${formatBytes(above)}`,
+    below !== undefined && `smaller than ${formatBytes(below)}`,
+  );
   return parts.join(', ') || 'all objects';
 }
 
@@ -327,21 +332,19 @@ const when = ({ Days = 0, Date }: Moment): string =>
   Date === undefined ? `after ${plural(Days, 'day')}` : `from ${Date.slice(0, 10)} on`;
 
 function whenNoncurrent({ NoncurrentDays: Days, NewerNoncurrentVersions: kept }: Noncurrent): string {
-  return [Days === undefined ? [] : when({ Days }), kept === undefined ? [] : `except the newest ${kept}`]
-    .flat()
-    .join(', ');
+  return present(Days !== undefined && when({ Days }), kept !== undefined && `except the newest ${kept}`).join(', ');
 }
 
 function actionTexts(rule: Rule): string[] {
   const { Expiration: expiry = {}, NoncurrentVersionExpiration: older, AbortIncompleteMultipartUpload: abort } = rule;
-  return [
-    rule.Transitions?.map((move) => `move to ${move.StorageClass} ${when(move)}`) ?? [],
-    (expiry.Days ?? expiry.Date) === undefined ? [] : `delete ${when(expiry)}`,
-    rule.NoncurrentVersionTransitions?.map(
-      (move) => `move noncurrent versions to ${move.StorageClass} ${whenNoncurrent(move)}`,
-    ) ?? [],
-    older === undefined ? [] : `remove noncurrent versions ${whenNoncurrent(older)}`,
-    expiry.ExpiredObjectDeleteMarker === true ? 'remove delete markers without versions' : [],
-    abort === undefined ? [] : `abort uploads ${when({ Days: abort.DaysAfterInitiation })}`,
-  ].flat();
+  const texts: string[] = [];
+  for (const move of rule.Transitions ?? []) texts.push(`move to ${move.StorageClass} ${when(move)}`);
+  if ((expiry.Days ?? expiry.Date) !== undefined) texts.push(`delete ${when(expiry)}`);
+  for (const move of rule.NoncurrentVersionTransitions ?? []) {
+    texts.push(`move noncurrent versions to ${move.StorageClass} ${whenNoncurrent(move)}`);
+  }
+  if (older !== undefined) texts.push(`remove noncurrent versions ${whenNoncurrent(older)}`);
+  if (expiry.ExpiredObjectDeleteMarker === true) texts.push('remove delete markers without versions');
+  if (abort !== undefined) texts.push(`abort uploads ${when({ Days: abort.DaysAfterInitiation })}`);
+  return texts;
 }

@@ -17,12 +17,13 @@ import { names } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
 import { minioDifferences } from './minio-differences.js';
 
-/** The command looks at the first interval, which grows to the second. */
+/** The pause between two polls grows from the minimum to the maximum. */
 const POLL_MS_MIN = 20;
 const POLL_MS_MAX = 250;
 const AGAIN = 'Run the command again to continue.';
 const HIDDEN_KEYS =
-  'MinIO does not list a key such as a/b while it has an object a. Before you switch, look for such keys as "Moving in from MinIO" in the manual shows.';
+  'MinIO does not list a key such as a/b while it has an object a. ' +
+  'Before you switch, look for such keys as "Moving in from MinIO" in the manual shows.';
 
 type Start = Omit<ControlRequest<'migrate-start'>, 'bucket'>;
 
@@ -36,15 +37,18 @@ const sum = (runs: readonly Migration[], field: (run: Migration) => number | nul
   runs.reduce((total, run) => total + (field(run) ?? 0), 0);
 
 async function lastRuns(client: Client, buckets: readonly string[] | undefined): Promise<Migration[]> {
-  const wanted = buckets && new Set(buckets);
-  return (await allPages(client, 'migrate-list')).filter(({ bucket }) => wanted?.has(bucket) !== false);
+  const runs = await allPages(client, 'migrate-list');
+  if (buckets === undefined) return runs;
+  const wanted = new Set(buckets);
+  return runs.filter(({ bucket }) => wanted.has(bucket));
 }
 
 async function watched(client: Client, output: Output, buckets: readonly string[] | undefined): Promise<Migration[]> {
   const rate = new Progress(systemClock);
   /** The first look at which the total was known. */
   let first: { readonly fraction: number; readonly atMs: number } | undefined;
-  for (let pauseMs = POLL_MS_MIN; ; await systemClock.sleep((pauseMs = Math.min(POLL_MS_MAX, 1.05 * pauseMs)))) {
+  let pauseMs = POLL_MS_MIN;
+  for (;;) {
     const runs = await lastRuns(client, buckets).catch((thrown: unknown) => {
       const { code, message } = asOperatingError(thrown);
       throw new OperatingError(code, message, { hint: AGAIN });
@@ -59,20 +63,22 @@ async function watched(client: Client, output: Output, buckets: readonly string[
     const gained = (whole ?? 0) - (first?.fraction ?? 0);
     const seconds = (systemClock.monotonicMs() - (first?.atMs ?? 0)) / 1000;
     const versions = sum(runs, (run) => run.done_versions);
-    output.progress(
-      active.length > 0 && active.every(({ state }) => state === 'verifying') ? 'verifying' : 'migrating',
-      {
-        fraction: whole ?? fractionOf(active) ?? undefined,
-        secondsLeft: whole !== null && gained > 0 && seconds > 2 ? Math.round(((1 - whole) / gained) * seconds) : null,
-        details: present(
-          runs.length > 1 && `${runs.filter((run) => !isRunning(run)).length} of ${runs.length} buckets done`,
-          plural(versions, 'version'),
-          formatBytes(bytes),
-          rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`,
-        ),
-        message: active.map(({ bucket }) => bucket).join(', '),
-      },
-    );
+    const isVerifying = active.length > 0 && active.every(({ state }) => state === 'verifying');
+    const finished = runs.filter((run) => !isRunning(run));
+    output.progress(isVerifying ? 'verifying' : 'migrating', {
+      fraction: whole ?? fractionOf(active) ?? undefined,
+      secondsLeft: whole !== null && gained > 0 && seconds > 2 ? Math.round(((1 - whole) / gained) * seconds) : null,
+      details: present(
+        runs.length > 1 && `${finished.length} of ${runs.length} buckets done`,
+        plural(versions, 'version'),
+        formatBytes(bytes),
+        rate.ratePerSecond > 0 && `${formatBytes(Math.round(rate.ratePerSecond))}/s`,
+      ),
+      message: active.map(({ bucket }) => bucket).join(', '),
+    });
+
+    pauseMs = Math.min(POLL_MS_MAX, 1.05 * pauseMs);
+    await systemClock.sleep(pauseMs);
   }
 }
 
@@ -86,18 +92,21 @@ async function problemsOf(client: Client, { id, failures, left_out: leftOut }: M
   return problems;
 }
 
-function verdictOf(runs: readonly Migration[], refused: readonly Refused[]): readonly [text: string, code: number] {
+function verdictOf(runs: readonly Migration[], refused: readonly Refused[]): { text: string; code: number } {
   const has = (...states: readonly Migration['state'][]): boolean => runs.some(({ state }) => states.includes(state));
   if (refused.length > 0 || has('failed', 'interrupted')) {
-    return [`The migration is not finished. ${AGAIN}`, exitCodes.failed.code];
+    return { text: `The migration is not finished. ${AGAIN}`, code: exitCodes.failed.code };
   }
-  if (runs.some(isRunning)) return ['The migration is running. Add --watch to follow it.', exitCodes.ok.code];
-  if (runs.some((run) => run.dry_run)) {
-    return ['This was a dry run, which has changed nothing.', exitCodes[has('incomplete') ? 'incomplete' : 'ok'].code];
+  if (runs.some(isRunning)) {
+    return { text: 'The migration is running. Add --watch to follow it.', code: exitCodes.ok.code };
   }
-  const copied = `that the source lists in ${runs.length === 1 ? 'this bucket' : `these ${runs.length} buckets`} was copied and verified.`;
-  if (has('incomplete')) return [`Everything else ${copied}`, exitCodes.incomplete.code];
-  return [runs.length === 0 ? 'There is no bucket to show.' : `Everything ${copied}`, exitCodes.ok.code];
+  if (runs.length === 0) return { text: 'There is no bucket to show.', code: exitCodes.ok.code };
+
+  const { code } = has('incomplete') ? exitCodes.incomplete : exitCodes.ok;
+  if (runs.some((run) => run.dry_run)) return { text: 'This was a dry run, which has changed nothing.', code };
+  const subject = has('incomplete') ? 'Everything else' : 'Everything';
+  const buckets = runs.length === 1 ? 'this bucket' : `these ${runs.length} buckets`;
+  return { text: `${subject} that the source lists in ${buckets} was copied and verified.`, code };
 }
 
 async function report(
@@ -112,6 +121,7 @@ async function report(
   }
   const buckets: (Migration & { readonly problems: readonly Problem[] })[] = [];
   for (const run of runs) buckets.push({ ...run, problems: await problemsOf(client, run) });
+
   const rows = runs.map((run) => [
     run.bucket,
     run.dry_run && run.state === 'complete' ? 'dry run' : run.state,
@@ -133,9 +143,10 @@ async function report(
   for (const { bucket, reason } of refused) output.line(`Failed: ${bucket}: ${reason}`);
   for (const { bucket, error, problems, failures, left_out: leftOut, unverified_versions: unverified } of buckets) {
     for (const { key, version, reason, failed } of problems) {
-      output.line(
-        `${failed ? 'Failed' : 'Left out'}: ${bucket}${key === null ? '' : `/${key}`}${version === null ? '' : ` (version ${version})`}: ${reason}`,
-      );
+      const outcome = failed ? 'Failed' : 'Left out';
+      const object = key === null ? bucket : `${bucket}/${key}`;
+      const versionText = version === null ? '' : ` (version ${version})`;
+      output.line(`${outcome}: ${object}${versionText}: ${reason}`);
     }
     const unlisted = failures + leftOut - problems.length;
     if (unlisted > 0) {
@@ -148,7 +159,8 @@ async function report(
     }
     if (error !== null) output.line(`Failed: ${bucket}: ${error}`);
   }
-  const [text, code] = verdictOf(runs, refused);
+
+  const { text, code } = verdictOf(runs, refused);
   if (runs.some((run) => run.from_minio && !isRunning(run))) output.line(HIDDEN_KEYS);
   output.line(text);
   output.result({ pool, buckets, refused });
@@ -161,8 +173,8 @@ async function start(
   request: Start,
   buckets: readonly string[],
 ): Promise<{ begun: Migration[]; refused: Refused[] }> {
-  const begun = new Array<Migration>();
-  const refused = new Array<Refused>();
+  const begun: Migration[] = [];
+  const refused: Refused[] = [];
   for (const bucket of buckets) {
     try {
       begun.push(await client.request({ ...request, bucket }));
@@ -217,57 +229,58 @@ were left out, and 1 if something has failed that another run may copy.`,
     'tank --from http://minio:9000 --bucket logs --delete',
     'tank',
   ],
-}).action(
-  async (
-    session,
-    { from: url, profile, region, ca, bucket: chosen, dryRun = false, watch = false, cancel, ...given },
-  ) => {
-    const { output } = session;
-    if (
-      url === undefined &&
-      (profile ?? region ?? ca ?? given.delete ?? given.recopy ?? given.newAddress ?? (dryRun || undefined)) !==
-        undefined
-    ) {
-      session.usage("this needs the option '--from <URL>'");
-    }
-    if (cancel) {
-      const { cancelled } = await session.ask({ verb: 'migrate-cancel', buckets: chosen });
-      return output.line(
-        cancelled.length === 0
-          ? 'No migration is running.'
-          : `Ended the migration of ${plural(cancelled.length, 'bucket')}.`,
-      );
-    }
-    if (url === undefined) {
-      return session.read(async (client) =>
-        report(session, client, await (watch ? watched(client, output, chosen) : lastRuns(client, chosen)), []),
-      );
-    }
-    const from = normaliseSource(url);
-    if (ca !== undefined && from.startsWith('http:')) refuse('EINVAL', '--ca needs a source with https://');
-    // A running daemon sees neither this command's environment nor its home. Another machine uses its own profile.
-    const keys = session.remote ? { profile } : await ownKeys(session, { from, profile, region });
-    const access = { from, region, ...keys, ca: ca === undefined ? undefined : await readAuthorities(ca) };
-    return session.open(async (client, { unmounted }) => {
-      const wanted = async (): Promise<readonly string[]> =>
-        chosen ?? (await client.request({ verb: 'migrate-buckets', ...access })).buckets;
-      const buckets = new Set(await wanted());
-      const options = {
-        dryRun,
-        delete: given.delete === true,
-        recopy: given.recopy,
-        newAddress: given.newAddress === true,
-      };
-      const { begun, refused } = await start(client, { verb: 'migrate-start', ...access, ...options }, [...buckets]);
-      const started = begun.map(({ bucket }) => bucket);
-      const runs = await (watch || dryRun || unmounted ? watched(client, output, started) : lastRuns(client, started));
-      const isDone = runs.every(({ state }) => state === 'complete' || state === 'incomplete');
-      const added = isDone ? (await wanted()).filter((name) => !buckets.has(name)) : [];
-      const late = added.map((bucket) => ({ bucket, reason: 'it was created at the source during the run' }));
-      await report(session, client, runs, [...refused, ...lost(begun, runs), ...late]);
+}).action(async (session, given) => {
+  const { from: url, profile, region, ca, bucket: chosen, dryRun = false, watch = false, cancel } = given;
+  const { output } = session;
+  const startOptions = [profile, region, ca, given.delete, given.recopy, given.newAddress, given.dryRun];
+  if (url === undefined && startOptions.some((value) => value !== undefined)) {
+    session.usage("this needs the option '--from <URL>'");
+  }
+  if (cancel) {
+    const { cancelled } = await session.ask({ verb: 'migrate-cancel', buckets: chosen });
+    return output.line(
+      cancelled.length === 0
+        ? 'No migration is running.'
+        : `Ended the migration of ${plural(cancelled.length, 'bucket')}.`,
+    );
+  }
+  if (url === undefined) {
+    return session.read(async (client) => {
+      const runs = watch ? await watched(client, output, chosen) : await lastRuns(client, chosen);
+      return report(session, client, runs, []);
     });
-  },
-);
+  }
+
+  const from = normaliseSource(url);
+  if (ca !== undefined && from.startsWith('http:')) refuse('EINVAL', '--ca needs a source with https://');
+  // A running daemon sees neither this command's environment nor its home. Another machine uses its own profile.
+  const keys = session.remote ? { profile } : await ownKeys(session, { from, profile, region });
+  const access = { from, region, ...keys, ca: ca === undefined ? undefined : await readAuthorities(ca) };
+  return session.open(async (client, { unmounted }) => {
+    const wanted = async (): Promise<readonly string[]> => {
+      if (chosen !== undefined) return chosen;
+      const source = await client.request({ verb: 'migrate-buckets', ...access });
+      return source.buckets;
+    };
+    const buckets = new Set(await wanted());
+    const options = {
+      dryRun,
+      delete: given.delete === true,
+      recopy: given.recopy,
+      newAddress: given.newAddress === true,
+    };
+    const { begun, refused } = await start(client, { verb: 'migrate-start', ...access, ...options }, [...buckets]);
+    const started = begun.map(({ bucket }) => bucket);
+    const waits = watch || dryRun || unmounted;
+    const runs = waits ? await watched(client, output, started) : await lastRuns(client, started);
+
+    const isDone = runs.every(({ state }) => state === 'complete' || state === 'incomplete');
+    const wantedNow = isDone ? await wanted() : [];
+    const added = wantedNow.filter((name) => !buckets.has(name));
+    const late = added.map((bucket) => ({ bucket, reason: 'it was created at the source during the run' }));
+    await report(session, client, runs, [...refused, ...lost(begun, runs), ...late]);
+  });
+});
 
 async function ownKeys(
   { output }: Session,

@@ -1,6 +1,7 @@
 /** Tells the operator of a migration from MinIO what its clients would notice with the pool's present settings. */
 import type { Client } from '../../../admin/operations.js';
 import { ignoreFailure } from '../../../base/errors.js';
+import { present } from '../../shared/values.js';
 
 /** Returns the lines to print. The sender may lack the right to read the status, which must not fail the migration. */
 export async function minioDifferences(client: Client, pool: string): Promise<string[]> {
@@ -8,17 +9,16 @@ export async function minioDifferences(client: Client, pool: string): Promise<st
   const s3 = status?.s3;
   const acls = 'Buckets from MinIO ignore ACLs, unless "ostraka bucket set --acls" has switched them on.';
   if (s3?.compat === 'minio') return [acls];
-  return [
+  const region = s3 ? `the region ${s3.region}` : "the server's region";
+  return present(
     `Clients of MinIO ${s3 ? 'will' : 'may'} notice these differences:`,
-    `  Requests must be signed for ${s3 ? `the region ${s3.region}` : "the server's region"}.`,
-    ...(s3?.signature_v2 === true
-      ? []
-      : ['  Signature Version 2, with which boto3 presigns URLs by default, is refused.']),
+    `  Requests must be signed for ${region}.`,
+    s3?.signature_v2 !== true && '  Signature Version 2, with which boto3 presigns URLs by default, is refused.',
     '  A web page can use only the buckets whose CORS rules allow its origin.',
     '  A leading slash is part of a key, so "/a" does not find what MinIO has stored as "a".',
     '  In a new bucket, an upload with a public ACL is public.',
     '  AssumeRole without a role works only for users with imported policies.',
     `To remove them, add --compat minio to the options of "ostraka s3 enable ${pool}".`,
     acls,
-  ];
+  );
 }

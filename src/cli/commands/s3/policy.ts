@@ -97,20 +97,17 @@ is allowed, and ${exitCodes.denied.code} if it is denied. For a listing, KEY is 
       'photos --anonymous s3:ListBucket home --source-ip 10.1.2.3',
       'photos --role ci ListBucket www --context s3:prefix=a/',
     ],
-  }).action(
-    async (
-      { output, ask, usage },
-      { action, resource, user, role, sessionName, sourceIp, versionId, tls = false, context = [], ...given },
-    ) => {
-      if ((user ?? role ?? given.anonymous) === undefined) usage('give --user, --role or --anonymous');
-      const sessionPolicy = given.sessionPolicy === undefined ? undefined : await readDocument(given.sessionPolicy);
-      const caller = { user, role, sessionName, sessionPolicy, sourceIp, tls };
-      const report = await ask({ verb: 'policy-test', ...caller, action, resource, versionId, context });
-      output.line(`${report.allowed ? 'Allowed' : 'Denied'}: ${report.reason}.`);
-      output.lines([...(report.statement?.text.split('\n') ?? []), ...report.notes]);
-      if (!report.allowed) process.exitCode = exitCodes.denied.code;
-    },
-  ),
+  }).action(async ({ output, ask, usage }, given) => {
+    const { action, resource, user, role, sessionName, sourceIp, versionId, tls = false, context = [] } = given;
+    if ((user ?? role ?? given.anonymous) === undefined) usage('give --user, --role or --anonymous');
+    const sessionPolicy = given.sessionPolicy === undefined ? undefined : await readDocument(given.sessionPolicy);
+    const caller = { user, role, sessionName, sessionPolicy, sourceIp, tls };
+    const report = await ask({ verb: 'policy-test', ...caller, action, resource, versionId, context });
+    output.line(`${report.allowed ? 'Allowed' : 'Denied'}: ${report.reason}.`);
+    const statementLines = report.statement?.text.split('\n') ?? [];
+    output.lines([...statementLines, ...report.notes]);
+    if (!report.allowed) process.exitCode = exitCodes.denied.code;
+  }),
   remoteCommand('delete', 'delete a stored policy that is not attached', {
     takes: { ...POOL, '<POLICY>': 'the policy' },
     examples: ['photos uploads'],

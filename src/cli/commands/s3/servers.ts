@@ -90,34 +90,27 @@ ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).jo
       'photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key',
       'photos --limit key-rate=500 --trusted-proxy 127.0.0.1',
     ],
-  }).action(
-    async (
-      { context, output, pool },
-      { domain, region, signatureV2 = false, compat, blockPublicAccess, limit, trustedProxy, workers, ...given },
-    ) => {
-      const settings: S3Settings = {
-        ...listeningOf(given),
-        ...(domain !== undefined && { domain: parseDomain(domain) }),
-        region: parseRegion(region),
-        signatureV2,
-        ...((compat === undefined ? await hasCompat(context) : parseCompat(compat)) && { compat: 'minio' }),
-        ...(blockPublicAccess && { blockPublicAccess }),
-        ...(limit && { limits: parseLimits(limit) }),
-        ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
-        ...(workers !== undefined && { workers: parseWorkers(workers) }),
-      };
-      await checkCertificate(settings);
-      const report = await configureS3(context, settings);
-      reportEnabled(context, settings, report, 'read the data and replay requests');
-      if (typeof report?.endpoint === 'string') {
-        output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
-      } else {
-        output.paragraph(
-          `S3 is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`,
-        );
-      }
-    },
-  ),
+  }).action(async ({ context, output, pool }, given) => {
+    const { domain, region, signatureV2 = false, compat, blockPublicAccess, limit, trustedProxy, workers } = given;
+    const listening = listeningOf(given);
+    const address = domain === undefined ? listening : { ...listening, domain: parseDomain(domain) };
+    const settings: S3Settings = { ...address, region: parseRegion(region), signatureV2 };
+    const isLikeMinio = compat === undefined ? await hasCompat(context) : parseCompat(compat);
+    if (isLikeMinio) settings.compat = 'minio';
+    if (blockPublicAccess) settings.blockPublicAccess = true;
+    if (limit) settings.limits = parseLimits(limit);
+    if (trustedProxy) settings.trustedProxies = trustedProxy.map(parseProxy);
+    if (workers !== undefined) settings.workers = parseWorkers(workers);
+
+    await checkCertificate(settings);
+    const report = await configureS3(context, settings);
+    reportEnabled(context, settings, report, 'read the data and replay requests');
+    if (typeof report?.endpoint === 'string') {
+      output.line(`Pool "${pool}" serves S3 at ${report.endpoint}`);
+    } else {
+      output.paragraph(`S3 is enabled for pool "${pool}". It starts with "ostraka mount" or "ostraka serve ${pool}".`);
+    }
+  }),
   command('disable', 'stop serving S3; buckets, keys and files are kept', { takes: POOL }).action(
     async ({ context, output, pool }) => {
       await configureS3(context, undefined);
@@ -144,13 +137,13 @@ every later "ostraka mount" or "ostraka serve". Each call replaces all earlier
 options. A change of them ends all sessions.`,
     examples: ['photos', 'photos --listen :443 --cert nas.crt --key nas.key'],
   }).action(async ({ context, folders, output, pool }, { domain, trustedProxy, ...given }) => {
-    const metricsTokenSha256 = (await readDefinition(folders, pool)).console?.metricsTokenSha256;
-    const settings: ConsoleSettings = {
-      ...listeningOf(given),
-      ...(domain && { domains: domain.map(parseDomain) }),
-      ...(trustedProxy && { trustedProxies: trustedProxy.map(parseProxy) }),
-      ...(metricsTokenSha256 !== undefined && { metricsTokenSha256 }),
-    };
+    const definition = await readDefinition(folders, pool);
+    const metricsTokenSha256 = definition.console?.metricsTokenSha256;
+    const settings: ConsoleSettings = listeningOf(given);
+    if (domain) settings.domains = domain.map(parseDomain);
+    if (trustedProxy) settings.trustedProxies = trustedProxy.map(parseProxy);
+    if (metricsTokenSha256 !== undefined) settings.metricsTokenSha256 = metricsTokenSha256;
+
     await checkCertificate(settings);
     const report = await configureConsole(context, settings);
     reportEnabled(context, settings, report, 'read files and keys, and take over a session');
@@ -178,9 +171,10 @@ options. A change of them ends all sessions.`,
 The link works once, within ${LINK_SECONDS / 60} minutes. Its session can read and change every
 file, and manage disks and users. S3 users sign in with their keys instead.`,
   }).action(async ({ context, output, pool }) => {
-    const report =
-      (await askDaemon(context, pool, { verb: 'console-login' })) ??
+    const report = await askDaemon(context, pool, { verb: 'console-login' });
+    if (report === undefined) {
       refuse('ENOTCONN', `pool "${pool}" is not running`, `Run "ostraka mount" or "ostraka serve ${pool}".`);
+    }
     output.line(report.url);
     output.result({ pool, ...report });
   }),
@@ -210,7 +204,7 @@ Prometheus needs the token unless it connects over the loopback interface. A
 new token replaces the previous one, and is shown only once.`,
     examples: ['photos > /etc/prometheus/ostraka.token'],
   }).action(async ({ context, folders, output, pool }) => {
-    const settings = (await readDefinition(folders, pool)).console;
+    const { console: settings } = await readDefinition(folders, pool);
     if (settings === undefined) {
       refuse('EINVAL', `the console of pool "${pool}" is not enabled`, `Run "ostraka console enable ${pool}".`);
     }
@@ -239,7 +233,9 @@ async function configureS3(session: Session, settings: S3Settings | undefined): 
   const { folders, pool } = session;
   const store = (): Promise<void> => storeS3Settings(folders, pool, settings);
   // Only a running node passes the shared settings on to its cluster.
-  return (await configure(session, { verb: 's3', settings }, store, settings !== undefined)) ?? s3Report(settings);
+  const needsNode = settings !== undefined;
+  const answer = await configure(session, { verb: 's3', settings }, store, needsNode);
+  return answer ?? s3Report(settings);
 }
 
 async function configureConsole(
@@ -247,7 +243,8 @@ async function configureConsole(
   settings: ConsoleSettings | undefined,
 ): Promise<ConsoleReport | null> {
   const store = (): Promise<void> => storeConsoleSettings(session.folders, session.pool, settings);
-  return (await configure(session, { verb: 'console', settings }, store)) ?? consoleReport(settings);
+  const answer = await configure(session, { verb: 'console', settings }, store);
+  return answer ?? consoleReport(settings);
 }
 
 /** Sends a server's settings to the pool's daemon. If none runs, it calls `store` and returns undefined. */
@@ -275,10 +272,9 @@ export function listeningOf({ listen, cert, key }: Given<typeof TLS> & { readonl
   if ((cert === undefined) !== (key === undefined)) {
     refuse('EINVAL', '--cert and --key must be given together', 'If one file holds both, give it twice.');
   }
-  return {
-    ...parseListen(listen),
-    ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }),
-  };
+  const address = parseListen(listen);
+  if (cert === undefined || key === undefined) return address;
+  return { ...address, tls: { cert: resolve(cert), key: resolve(key) } };
 }
 
 /** Parses arguments of the form NAME=COUNT. @throws OperatingError EINVAL */
@@ -302,13 +298,16 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
 /** Unlike the other options it stays, because uploads with a public ACL would otherwise become public unasked. */
 async function hasCompat({ context, folders, pool }: Session): Promise<boolean> {
   const { s3, cluster } = await readDefinition(folders, pool);
-  const shared = cluster && (await askDaemon(context, pool, { verb: 'status' }).catch(ignoreFailure))?.s3;
-  return (shared ?? s3)?.compat !== undefined;
+  if (cluster === undefined) return s3?.compat !== undefined;
+  const status = await askDaemon(context, pool, { verb: 'status' }).catch(ignoreFailure);
+  const current = status?.s3 ?? s3;
+  return current?.compat !== undefined;
 }
 
 function parseCompat(text: string): boolean {
   const name = text.trim().toLowerCase();
-  return name === 'minio' || (name !== 'none' && invalid('--compat', text, 'Give "minio" or "none".'));
+  if (name !== 'minio' && name !== 'none') invalid('--compat', text, 'Give "minio" or "none".');
+  return name === 'minio';
 }
 
 function parseWorkers(text: string): number {

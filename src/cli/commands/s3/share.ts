@@ -45,23 +45,22 @@ revokes it. Only the URL goes to standard output.`,
       usage("s3://BUCKET/KEY needs the argument POOL or option '--pool <NAME>'");
     }
     const local = named === undefined ? await regularFile(file) : undefined;
-    const shared =
-      bucket !== undefined
-        ? { pool: named, ...(await read((client) => sign(client, { bucket, key }))) }
-        : await withPath(
-            context,
-            named,
-            local ? dirname(local.path) : file,
-            'share',
-            async ({ client, pool, place }) => {
-              client.path = local?.path;
-              const inDirectory = local && { name: basename(local.path), file: local.ino };
-              return {
-                pool,
-                ...(await sign(client, await client.request({ verb: 'share-locate', ...place, ...inDirectory }))),
-              };
-            },
-          );
+
+    let shared: ShareReport & { pool: string | undefined };
+    if (bucket !== undefined) {
+      const signed = await read((client) => sign(client, { bucket, key }));
+      shared = { pool: named, ...signed };
+    } else {
+      const path = local ? dirname(local.path) : file;
+      shared = await withPath(context, named, path, 'share', async ({ client, pool, place }) => {
+        client.path = local?.path;
+        const inDirectory = local ? { name: basename(local.path), file: local.ino } : {};
+        const object = await client.request({ verb: 'share-locate', ...place, ...inDirectory });
+        const signed = await sign(client, object);
+        return { pool, ...signed };
+      });
+    }
+
     output.result(shared);
     output.line(shared.url);
     output.warnings(shared.warnings);

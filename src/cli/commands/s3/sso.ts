@@ -43,7 +43,10 @@ function parseMapping(text: string): { value: string; group: string } {
 /** An empty name stands for an empty file, which removes the setting. */
 async function readOption(file: string | undefined, what: string): Promise<string | undefined> {
   if (file === undefined || file === '') return file;
-  return (await readDocument(file, what)).trim() || refuse('EINVAL', `the file with the ${what} is empty`);
+  const document = await readDocument(file, what);
+  const text = document.trim();
+  if (text === '') refuse('EINVAL', `the file with the ${what} is empty`);
+  return text;
 }
 
 async function settingsOf(given: Given<typeof OPTIONS>): Promise<Omit<ControlRequest<'sso-edit'>, 'verb' | 'name'>> {
@@ -134,7 +137,8 @@ redirect URI.`,
         const { message, hint = '' } = asOperatingError(thrown);
         return { warnings: [`the provider is added, but does not work yet: ${message}. ${hint}`.trim()] };
       };
-      output.warnings((await client.request({ verb: 'sso-test', name }).catch(failed)).warnings);
+      const { warnings } = await client.request({ verb: 'sso-test', name }).catch(failed);
+      output.warnings(warnings);
     });
   }),
   remoteCommand('list', 'list the providers', { takes: POOL }).action(async ({ output, send }) => {
@@ -157,7 +161,8 @@ replaces the whole list, and an empty value ('') clears a setting. Changes of
 groups apply at once to those who have signed in.`,
     examples: ['photos corp --admin-group storage-admins', "photos corp --policy-claim ''"],
   }).action(async ({ output, ask, usage }, given) => {
-    const change = { ...(await settingsOf(given)), clientId: given.clientId, adminGroups: given.adminGroup };
+    const settings = await settingsOf(given);
+    const change = { ...settings, clientId: given.clientId, adminGroups: given.adminGroup };
     if (Object.values(change).every((value) => value === undefined)) {
       usage('give an option to change, such as --secret-file');
     }
@@ -168,7 +173,8 @@ groups apply at once to those who have signed in.`,
     help: 'Only a sign-in can test the client secret and the redirect URI.',
     examples: ['photos corp --token-file token.jwt'],
   }).action(async ({ output, ask }, { provider: name, tokenFile }) => {
-    printTest(output, await ask({ verb: 'sso-test', name, token: await readOption(tokenFile, 'token') }));
+    const token = await readOption(tokenFile, 'token');
+    printTest(output, await ask({ verb: 'sso-test', name, token }));
   }),
   remoteCommand('remove|delete', 'remove a provider, and end its sessions and credentials', {
     takes: PROVIDER,

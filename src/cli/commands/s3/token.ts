@@ -30,9 +30,12 @@ names. A token that may call token-create can obtain every other right.`,
     examples: ['photos monitor --read-only', "photos ansible --scope 'user-*,key-*,bucket-*'"],
   }).action(
     async ({ folders, output, pool, remote, ask }, { label: name, scope = ['*'], readOnly = false, expires }) => {
-      output.line((await ask({ verb: 'token-create', name, scope, readOnly, expires })).token);
+      const created = await ask({ verb: 'token-create', name, scope, readOnly, expires });
+      output.line(created.token);
       output.note('The token is not shown again.');
-      if (!remote && (await readDefinition(folders, pool)).console === undefined) {
+      if (remote) return;
+      const definition = await readDefinition(folders, pool);
+      if (definition.console === undefined) {
         output.note(`The console serves the admin API, and is not enabled. Run: ostraka console enable ${pool}`);
       }
     },

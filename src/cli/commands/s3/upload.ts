@@ -25,7 +25,7 @@ listing of objects shows them. The setting upload-expiry aborts idle uploads.`,
   }).action(async ({ output, read }, { bucket: name, prefix = '' }) => {
     const uploads: UploadReport[] = [];
     await read(async (client) => {
-      const buckets = name === undefined ? (await allPages(client, 'bucket-list')).map(({ bucket }) => bucket) : [name];
+      const buckets = name === undefined ? await bucketNames(client) : [name];
       for (const bucket of buckets) {
         for await (const each of uploadsOf(client, bucket, prefix)) uploads.push(each);
       }
@@ -58,13 +58,15 @@ that is still sending them has to start again.`,
     await open(async (client) => {
       const idleSince = idleMs === undefined ? Infinity : nowSeconds() - Math.floor(idleMs / 1000);
       for await (const { key, id, active_at: active } of uploadsOf(client, bucket, prefix)) {
-        if ((wanted ?? id) !== id || active > idleSince) continue;
+        if (wanted !== undefined && id !== wanted) continue;
+        if (active > idleSince) continue;
         try {
           aborted.push(await client.request({ verb: 'upload-abort', bucket, key, id, idleMs }));
           output.line(`Aborted the upload ${id} of ${bucket}/${key}.`);
         } catch (error) {
           // The client has ended or continued the upload since it was listed.
-          if (!isErrno(error, 'ENOENT') && !(idleMs !== undefined && isErrno(error, 'EBUSY'))) throw error;
+          const hasContinued = idleMs !== undefined && isErrno(error, 'EBUSY');
+          if (!isErrno(error, 'ENOENT') && !hasContinued) throw error;
         }
       }
     });
@@ -82,8 +84,14 @@ function parseIdle(text: string, option: string): number {
   return Number.isSafeInteger(ms) ? ms : invalid(option, text, 'Give a time such as 12h or 2d.');
 }
 
+async function bucketNames(client: Client): Promise<string[]> {
+  const buckets = await allPages(client, 'bucket-list');
+  return buckets.map(({ bucket }) => bucket);
+}
+
 async function* uploadsOf(client: Client, bucket: string, prefix: string): AsyncGenerator<UploadReport> {
-  for (let from: AnswerOf<'upload-list'>['next'] | undefined; from !== null;) {
+  let from: AnswerOf<'upload-list'>['next'] | undefined;
+  while (from !== null) {
     const page: AnswerOf<'upload-list'> = await client.request({ verb: 'upload-list', bucket, prefix, from });
     yield* page.items;
     from = page.next;

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { open, realpath, stat, unlink, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ObjectPlace } from '../../../admin/api/paths.js';
-import type { Client } from '../../../admin/operations.js';
+import type { Client, Verb } from '../../../admin/operations.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -35,45 +35,39 @@ it are listed. A restored version becomes a new version, so nothing is lost.`,
     if (to !== undefined && restore === undefined) usage("option '--to <PATH>' needs option '--restore <ID>'");
     if (bypassGovernance && removed === undefined) usage("option '--bypass-governance' needs option '--delete <ID>'");
     const local = named === undefined ? await splitPath(file) : undefined;
-    const verb =
-      removed !== undefined
-        ? 'version-delete'
-        : restore !== undefined && to === undefined
-          ? 'version-restore'
-          : 'version-list';
-    await withPath(
-      context,
-      named,
-      local?.directory ?? file,
-      verb,
-      async ({ client, pool, place: { ino = ROOT_INO }, path }) => {
-        const rest = local?.rest ?? path.slice(1);
-        const place = await client.request({ verb: 'version-locate', ino, rest });
-        const subject = { file, pool, ...place };
-        if (restore !== undefined && to !== undefined) {
-          const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
-          output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
-          output.result({ ...subject, restored: restore, to: copy });
-        } else if (restore !== undefined) {
-          const version = await client.request({ verb: 'version-restore', ...place, id: restore });
-          output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
-          output.result({ ...subject, restored: restore, version });
-        } else if (removed !== undefined) {
-          await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
-          output.line(`Deleted version ${removed} of ${file}.`);
-          output.result({ ...subject, deleted: removed });
-        } else {
-          const all = await versionsAt(client, place);
-          if (all.length === 0 && (local?.rest ?? place.key) !== '') {
-            throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
-              hint: 'Give its directory to list the versions of all files there.',
-            });
-          }
-          output.result({ ...subject, versions: all });
-          print(output, place.key, all);
+    let verb: Verb = 'version-list';
+    if (removed !== undefined) verb = 'version-delete';
+    else if (restore !== undefined && to === undefined) verb = 'version-restore';
+
+    await withPath(context, named, local?.directory ?? file, verb, async (found) => {
+      const { client, pool, path } = found;
+      const ino = found.place.ino ?? ROOT_INO;
+      const rest = local?.rest ?? path.slice(1);
+      const place = await client.request({ verb: 'version-locate', ino, rest });
+      const subject = { file, pool, ...place };
+      if (restore !== undefined && to !== undefined) {
+        const copy = await copyOut(output, client, { ...place, id: restore }, to, basename(rest));
+        output.line(`Wrote version ${restore} of ${file} to ${copy}.`);
+        output.result({ ...subject, restored: restore, to: copy });
+      } else if (restore !== undefined) {
+        const version = await client.request({ verb: 'version-restore', ...place, id: restore });
+        output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
+        output.result({ ...subject, restored: restore, version });
+      } else if (removed !== undefined) {
+        await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
+        output.line(`Deleted version ${removed} of ${file}.`);
+        output.result({ ...subject, deleted: removed });
+      } else {
+        const all = await versionsAt(client, place);
+        if (all.length === 0 && (local?.rest ?? place.key) !== '') {
+          throw new OperatingError('ENOENT', `${file} has no versions in the bucket "${place.bucket}"`, {
+            hint: 'Give its directory to list the versions of all files there.',
+          });
         }
-      },
-    );
+        output.result({ ...subject, versions: all });
+        print(output, place.key, all);
+      }
+    });
   },
 );
 
@@ -88,7 +82,8 @@ async function splitPath(file: string): Promise<{ directory: string; rest: strin
   for (let path = file; ; path = dirname(path)) {
     try {
       const real = await realpath(path);
-      if ((await stat(real)).isDirectory()) return { directory: real, rest: names.join('/') };
+      const found = await stat(real);
+      if (found.isDirectory()) return { directory: real, rest: names.join('/') };
       return { directory: dirname(real), rest: [basename(real), ...names].join('/') };
     } catch (thrown) {
       const error = asOperatingError(thrown, { path: file });
@@ -103,7 +98,7 @@ async function fetchAll(client: Client, place: ObjectPlace, below: boolean): Pro
   const found: VersionReport[] = [];
   for (;;) {
     const last = found.at(-1);
-    const after = last && { key: Buffer.from(last.key).toString('base64'), id: last.id };
+    const after = last === undefined ? undefined : { key: Buffer.from(last.key).toString('base64'), id: last.id };
     const { items } = await client.request({ verb: 'version-list', ...place, below, after });
     if (items.length === 0) return found;
     found.push(...items);
@@ -113,7 +108,9 @@ async function fetchAll(client: Client, place: ObjectPlace, below: boolean): Pro
 /** A path may have been a file at one time and a directory at another. */
 async function versionsAt(client: Client, { bucket, key }: ObjectPlace): Promise<VersionReport[]> {
   const own = key === '' ? [] : await fetchAll(client, { bucket, key }, false);
-  return own.concat(await fetchAll(client, { bucket, key: key === '' ? '' : `${key}/` }, true));
+  const prefix = key === '' ? '' : `${key}/`;
+  const below = await fetchAll(client, { bucket, key: prefix }, true);
+  return own.concat(below);
 }
 
 /** The mount can give a file a time that is no date. */
@@ -128,15 +125,15 @@ function notesOf({ latest, delete_marker: isMarker, retention, legal_hold: isHel
 
 function print(output: Output, key: string, versions: readonly VersionReport[]): void {
   const isTree = versions.some((each) => each.key !== key);
-  const rows = versions.map((each) => [
-    each.id,
-    ...(isTree ? [each.key.slice(key === '' ? 0 : key.length + 1) || '.'] : []),
-    timeText(each.modified_at),
-    formatSize(each.size),
-    notesOf(each),
-  ]);
+  const prefixLength = key === '' ? 0 : key.length + 1;
+  const rows = versions.map((each) => {
+    const file = each.key.slice(prefixLength) || '.';
+    const details = [timeText(each.modified_at), formatSize(each.size), notesOf(each)];
+    return isTree ? [each.id, file, ...details] : [each.id, ...details];
+  });
   if (rows.length === 0) output.line('There are no versions below this directory.');
-  else output.table(['VERSION', ...(isTree ? ['FILE'] : []), 'MODIFIED', 'SIZE', 'NOTES'], rows, [isTree ? 3 : 2]);
+  else if (isTree) output.table(['VERSION', 'FILE', 'MODIFIED', 'SIZE', 'NOTES'], rows, [3]);
+  else output.table(['VERSION', 'MODIFIED', 'SIZE', 'NOTES'], rows, [2]);
 }
 
 /**
@@ -151,7 +148,8 @@ async function copyOut(
 ): Promise<string> {
   const read = (from: number): Promise<VersionPiece> => client.request({ verb: 'version-read', ...version, from });
   const first = await read(0);
-  const path = (await stat(to).catch(ignoreFailure))?.isDirectory() === true ? join(to, name) : to;
+  const existing = await stat(to).catch(ignoreFailure);
+  const path = existing?.isDirectory() === true ? join(to, name) : to;
   const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
     if (error.code !== 'EEXIST') throw error;
@@ -169,6 +167,14 @@ async function copyOut(
   }
 }
 
+async function writeFully(target: FileHandle, data: Buffer, position: number): Promise<void> {
+  let written = 0;
+  while (written < data.length) {
+    const { bytesWritten } = await target.write(data, written, undefined, position + written);
+    written += bytesWritten;
+  }
+}
+
 async function fill(
   output: Output,
   target: FileHandle,
@@ -176,18 +182,14 @@ async function fill(
   read: (from: number) => Promise<VersionPiece>,
 ): Promise<void> {
   const { size, etag, modified } = first;
-  for (let at = 0; at < size;) {
+  let at = 0;
+  while (at < size) {
     const piece = at === 0 ? first : await read(at);
     if (piece.etag !== etag || piece.size !== size) refuse('ESTALE', 'the file changed while it was copied');
     const data = Buffer.from(piece.data, 'base64');
     // Leaving out the zeros keeps a sparse file sparse.
-    if (!data.some((byte) => byte !== 0)) {
-      at += data.length;
-    } else {
-      for (const start = at; at < start + data.length;) {
-        at += (await target.write(data, at - start, undefined, at)).bytesWritten;
-      }
-    }
+    if (data.some((byte) => byte !== 0)) await writeFully(target, data, at);
+    at += data.length;
     output.progress('Restoring', { fraction: at / size, details: [`${formatBytes(at)} of ${formatBytes(size)}`] });
   }
   await target.truncate(size);

@@ -46,9 +46,11 @@ name of its bucket. S3 must be enabled, and its limits and trusted proxies
 apply. Each call replaces all earlier options.`,
     examples: ['photos', 'photos --listen :80 --domain sites.example.net'],
   }).action(async ({ context, folders, output, pool }, { domain, ...given }) => {
-    const settings = { ...listeningOf(given), ...(domain !== undefined && { domain: parseDomain(domain) }) };
+    const settings: WebsiteSettings = listeningOf(given);
+    if (domain !== undefined) settings.domain = parseDomain(domain);
     await checkCertificate(settings);
-    if ((await readDefinition(folders, pool)).s3 === undefined) {
+    const definition = await readDefinition(folders, pool);
+    if (definition.s3 === undefined) {
       refuse('EINVAL', `S3 is not enabled for pool "${pool}"`, `Run "ostraka s3 enable ${pool}" first.`);
     }
     const report = await configureServer(context, settings);
@@ -79,7 +81,8 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
       'photos blog --file website.json',
     ],
   }).action(async ({ output, ask }, { bucket, ...given }) => {
-    print(output, await ask({ verb: 'website-set', bucket, document: await documentOf(given) }));
+    const document = await documentOf(given);
+    print(output, await ask({ verb: 'website-set', bucket, document }));
   }),
   remoteCommand('private-files', 'serve or refuse the files that others may not read in the mount', {
     takes: { ...BUCKET, '<CHOICE>': { about: 'serve or refuse', choices: ['serve', 'refuse'] } },
@@ -93,7 +96,8 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
   }).action(async ({ output, pool, read }, { bucket: name }) => {
     const buckets: WebsiteReport[] = [];
     await read(async (client) => {
-      for (const bucket of name === undefined ? await client.request({ verb: 'website-list' }) : [name]) {
+      const names = name === undefined ? await client.request({ verb: 'website-list' }) : [name];
+      for (const bucket of names) {
         buckets.push(await client.request({ verb: 'website-show', bucket }));
       }
     });
@@ -114,7 +118,8 @@ async function configureServer(
   settings: WebsiteSettings | undefined,
 ): Promise<WebsiteServerReport | null> {
   const store = (): Promise<void> => storeWebsiteSettings(session.folders, session.pool, settings);
-  return (await configure(session, { verb: 'website', settings }, store)) ?? websiteServerReport(settings);
+  const answer = await configure(session, { verb: 'website', settings }, store);
+  return answer ?? websiteServerReport(settings);
 }
 
 async function documentOf({ index = 'index.html', error, redirectTo, file }: Given<typeof SITE>): Promise<string> {
@@ -143,7 +148,8 @@ function print(
       .map(([name, value]) => `${name} "${String(value)}"`)
       .join(', ');
   if (all !== undefined) {
-    output.line(`  redirects to ${all.Protocol === undefined ? '' : `${all.Protocol}://`}${all.HostName}`);
+    const scheme = all.Protocol === undefined ? '' : `${all.Protocol}://`;
+    output.line(`  redirects to ${scheme}${all.HostName}`);
   }
   if (index !== undefined) output.line(`  index document: ${index.Suffix}`);
   if (error !== undefined) output.line(`  error document: ${error.Key}`);
@@ -153,11 +159,16 @@ function print(
   if (isPrivate && all === undefined) {
     output.line('  The bucket is private. Visitors need a policy that lets anyone read its objects.');
   }
-  if (files === undefined || (files.keys.length === 0 && (files.complete || !files.served))) return;
-  const named = [...files.keys, ...(files.complete ? [] : ['perhaps some that were not examined'])].join(', ');
+
+  if (files === undefined) return;
+  const mayServeUnexamined = files.served && !files.complete;
+  if (files.keys.length === 0 && !mayServeUnexamined) return;
+  const keys = files.complete ? files.keys : [...files.keys, 'perhaps some that were not examined'];
+  const named = keys.join(', ');
   if (files.served) {
     output.warning(
-      `the website also serves files that other users may not read in the mount: ${named}. "ostraka website private-files" can refuse them`,
+      `the website also serves files that other users may not read in the mount: ${named}. ` +
+        '"ostraka website private-files" can refuse them',
     );
   } else {
     output.line(`  Visitors do not get the files that other users may not read in the mount: ${named}`);

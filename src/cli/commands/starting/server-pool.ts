@@ -56,24 +56,30 @@ export function expandDirectories(words: readonly string[]): string[] {
     if (count < 1 || found.length + left.length + count > POOL_DISKS_MAX) {
       refuse('EINVAL', `give 1 to ${POOL_DISKS_MAX} directories`);
     }
-    const items =
-      list?.split(',') ??
-      Array.from({ length: count }, (_, at) => String(Number(from) + at).padStart(from?.length ?? 0, '0'));
-    if (braces === undefined) found.push(resolve(word));
-    else left.unshift(...items.map((item) => word.replace(braces, () => item)));
+    if (braces === undefined) {
+      found.push(resolve(word));
+      continue;
+    }
+    // {01...10} keeps the width of its first number.
+    const numberAt = (at: number): string => String(Number(from) + at).padStart(from?.length ?? 0, '0');
+    const items = list?.split(',') ?? Array.from({ length: count }, (_, at) => numberAt(at));
+    left.unshift(...items.map((item) => word.replace(braces, () => item)));
   }
   return found;
 }
 
 async function refuseMinio(directories: readonly string[]): Promise<void> {
   for (const disk of directories) {
-    if ((await readdir(disk).catch(orElse<string[]>([]))).includes('.minio.sys')) {
+    const names = await readdir(disk).catch(orElse<string[]>([]));
+    if (names.includes('.minio.sys')) {
       throw new OperatingError(
         'ENOTEMPTY',
         'this directory holds the data of a MinIO server, which only MinIO can read',
         {
           disk,
-          hint: 'Nothing was changed. Start this server on empty directories, keep MinIO running, and copy its buckets with "ostraka migrate".',
+          hint:
+            'Nothing was changed. Start this server on empty directories, ' +
+            'keep MinIO running, and copy its buckets with "ostraka migrate".',
         },
       );
     }
@@ -83,33 +89,36 @@ async function refuseMinio(directories: readonly string[]): Promise<void> {
 const ownState = (): string | undefined =>
   process.env.OSTRAKA_STATE_DIR ? resolve(process.env.OSTRAKA_STATE_DIR) : undefined;
 
+/** A damaged definition must not keep another pool from being served, so it counts as undefined. */
+async function knownDefinitions(folders: Context['folders']): Promise<(PoolDefinition | undefined)[]> {
+  const names = await definedPools(folders);
+  return Promise.all(names.map((name) => findDefinition(folders, name).catch(ignoreFailure)));
+}
+
 async function create(
   { folders, output }: Context,
   { directories, name = DEFAULT_NAME, code, witness = [] }: WantedPool,
 ): Promise<PoolDefinition> {
   const all = [...directories, ...witness];
-  const known = await Promise.all(
-    (await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)),
-  );
+  const known = await knownDefinitions(folders);
   const earlier = known.find(
     (each) => each?.name === name || each?.members.some(({ directory }) => all.includes(directory)),
   );
   if (earlier !== undefined) {
     const isHere = earlier.members.some(({ directory }) => all.includes(directory));
-    throw new OperatingError(
-      isHere ? 'ENXIO' : 'EEXIST',
-      `pool "${earlier.name}" was in ${dataPlaces(earlier.members).join(', ')}, and none of its disks is given`,
-      {
-        hint: `No pool was created. Mount its disks, or remove it with "ostraka destroy ${earlier.name}".${isHere ? '' : ' A second pool needs --name.'}`,
-      },
-    );
+    const places = dataPlaces(earlier.members).join(', ');
+    const message = `pool "${earlier.name}" was in ${places}, and none of its disks is given`;
+    const hint = `No pool was created. Mount its disks, or remove it with "ostraka destroy ${earlier.name}".`;
+    if (isHere) refuse('ENXIO', message, hint);
+    refuse('EEXIST', message, `${hint} A second pool needs --name.`);
   }
   await refuseBareDirectories(all);
   const made: string[] = [];
   try {
     for (const directory of all) {
       if (!(await exists(directory)) && (await exists(dirname(directory)))) {
-        await mkdir(directory).then(() => made.push(directory));
+        await mkdir(directory);
+        made.push(directory);
       }
     }
     const server = { stateFolder: ownState() ?? join(directories[0] ?? '', STATE_DIRECTORY) };
@@ -125,7 +134,8 @@ async function create(
     output.warnings(warnings);
     output.lines([
       ...notes,
-      `Created pool "${name}" on ${plural(directories.length, 'directory', 'directories')}, with code ${definition.code}.`,
+      `Created pool "${name}" on ${plural(directories.length, 'directory', 'directories')}, ` +
+        `with code ${definition.code}.`,
     ]);
     return definition;
   } catch (thrown) {
@@ -143,9 +153,7 @@ async function adopt(
   const foreign = await findForeignDisks(placeOpener(), membership.poolId, [...found.values()]);
   for (const [disk, { message }] of foreign) output.warning(`${disk} is not used: ${message}`);
   const directories = [...found.values()].filter((directory) => !foreign.has(directory));
-  const known = await Promise.all(
-    (await definedPools(folders)).map((each) => findDefinition(folders, each).catch(ignoreFailure)),
-  );
+  const known = await knownDefinitions(folders);
   const same = known.find(
     (each) =>
       each?.poolId === membership.poolId && each.members.some(({ directory }) => directories.includes(directory)),
@@ -164,17 +172,20 @@ async function adopt(
   return readDefinition(folders, definition.name);
 }
 
+/** Whether the creation of the pool was interrupted. */
+async function isUnfinished({ found }: FoundPool): Promise<boolean> {
+  const directories = [...found.values()];
+  const marks = await Promise.all(directories.map((directory) => withDirectory(placeOpener(), directory, isMarked)));
+  return marks.every(Boolean);
+}
+
 /** @throws OperatingError */
 export async function serverPool(context: Context, wanted: WantedPool): Promise<PoolDefinition> {
   const all = [...wanted.directories, ...(wanted.witness ?? [])];
-  // The daemon has another pid.
+  // The daemon has another pid than this process, so it learns of the container from the environment.
   if (isContainer()) process.env.container ||= 'oci';
   await refuseMinio(all);
   const { pools, failures } = await findPools(placeOpener(), all);
-  const isUnfinished = async ({ found }: FoundPool): Promise<boolean> =>
-    (
-      await Promise.all([...found.values()].map((directory) => withDirectory(placeOpener(), directory, isMarked)))
-    ).every(Boolean);
   const [pool, other] = pools;
   if (other !== undefined) {
     const places = pools.map(
@@ -187,21 +198,23 @@ export async function serverPool(context: Context, wanted: WantedPool): Promise<
     );
   }
   if (pool === undefined || (await isUnfinished(pool))) {
-    // Creating the pool words a directory that cannot be entered.
+    // `create` has a better message for a directory that is missing or cannot be entered.
     for (const { error } of failures) {
       if (!['ENOENT', 'EACCES'].includes(error.code)) throw error;
     }
     return create(context, wanted);
   }
+
   const definition = await adopt(context, wanted, pool);
   for (const { directory, error } of failures) {
     const isExtra = isErrno(error, 'ENOENT') && !definition.members.some((member) => member.directory === directory);
     const isWitness =
       wanted.witness?.includes(directory) === true ||
       definition.members.some((each) => each.directory === directory && each.role === 'witness');
+    const diskVerb = pool.missing.length > 0 ? 'replace' : 'add';
     const remedy = isWitness
       ? 'Only a new pool takes a witness. A further disk, from "ostraka disk add", votes too.'
-      : `To use it, run "ostraka disk ${pool.missing.length > 0 ? 'replace' : 'add'}", or use the console.`;
+      : `To use it, run "ostraka disk ${diskVerb}", or use the console.`;
     if (isExtra) context.output.warning(`${directory} is not a disk of the pool. ${remedy}`);
     else if (!isErrno(error, 'ENOENT')) context.output.warning(`${directory} is not used: ${error.message}`);
   }

@@ -61,6 +61,20 @@ async function takeRoot(session: Session): Promise<Root> {
   return { user, password };
 }
 
+/** A hint of the daemon, which is only text, names other commands for what this one sets with its own options. */
+function withOwnOptions(hint: string | undefined): string | undefined {
+  return hint?.replace(/"ostraka (s3|console) enable --listen"/, '--listen or --console');
+}
+
+async function ensureBucket(client: Client, name: string): Promise<void> {
+  try {
+    await client.request({ verb: 'bucket-show', name });
+  } catch (thrown) {
+    if (!isErrno(thrown, 'ENOENT')) throw thrown;
+    await client.request({ verb: 'bucket-create', name, owner: ROOT_USER });
+  }
+}
+
 async function startServing(
   { output }: Session,
   client: Client,
@@ -70,35 +84,26 @@ async function startServing(
 ) {
   const started = await client.request({ verb: 'server-start', ...root, options }).catch((thrown: unknown) => {
     const { code, message, path, hint } = asOperatingError(thrown);
-    throw new OperatingError(code, message, {
-      path,
-      hint: hint?.replace(/"ostraka (s3|console) enable --listen"/, '--listen or --console'),
-    });
+    throw new OperatingError(code, message, { path, hint: withOwnOptions(hint) });
   });
   const warnings = [...started.warnings];
   for (const name of buckets) {
-    await client
-      .request({ verb: 'bucket-show', name })
-      .catch((thrown: unknown) => {
-        if (!isErrno(thrown, 'ENOENT')) throw thrown;
-        return client.request({ verb: 'bucket-create', name, owner: ROOT_USER });
-      })
-      .catch((thrown: unknown) =>
-        warnings.push(`the bucket "${name}" was not created: ${asOperatingError(thrown).message}`),
-      );
+    await ensureBucket(client, name).catch((thrown: unknown) =>
+      warnings.push(`the bucket "${name}" was not created: ${asOperatingError(thrown).message}`),
+    );
   }
+
   const { pool, s3, console, mountpoint, health } = await requestStatus(client);
-  if (
-    [s3?.endpoint, console?.url].some(
-      (url, at) => url?.startsWith('http:') === true && isExposed(at ? options.console : options.listen),
-    )
-  ) {
+  const isS3Exposed = s3?.endpoint?.startsWith('http:') === true && isExposed(options.listen);
+  const isConsoleExposed = console?.url?.startsWith('http:') === true && isExposed(options.console);
+  if (isS3Exposed || isConsoleExposed) {
     warnings.push(
       'this is plain HTTP, so others on the network can read the data and the password. Use --cert and --key for HTTPS.',
     );
   }
   output.warnings(warnings);
-  output.line(`Pool "${pool}" is ${health}.${mountpoint === null ? '' : ` It is mounted at ${mountpoint}.`}`);
+  const mounted = mountpoint === null ? '' : ` It is mounted at ${mountpoint}.`;
+  output.line(`Pool "${pool}" is ${health}.${mounted}`);
   output.line(`S3:      ${s3?.endpoint ?? ''}`);
   output.line(`Console: ${console?.url ?? ''}`);
   output.line(`The console and "ostraka doctor ${pool}" show what could still lose your files.`);
@@ -149,6 +154,7 @@ Example:
   await checkCertificate({ ...listen, tls });
   for (const name of buckets) checkBucketName(name);
   if (given.name !== undefined) checkPoolName(given.name);
+
   const directories = expandDirectories(given.dir);
   const witness = expandDirectories(given.witness ?? []);
   const definition = await serverPool(session, { ...given, directories, witness });
@@ -171,6 +177,7 @@ Example:
   if (definition.s3 !== undefined) {
     await changeDefinition(folders, pool, (now) => ({ ...now, ...withServerOptions(now, options) }));
   }
+
   const progress = (text: string): void => session.output.remark(text);
   let launched: Launched | undefined;
   try {
@@ -183,15 +190,10 @@ Example:
       progress,
     });
     warnOfStart(session.output, launched);
-    await withDaemon(folders, definition, (client) =>
-      startServing(
-        session,
-        client ?? refuse('ECONNRESET', 'the daemon exited right after it started'),
-        root,
-        options,
-        buckets,
-      ),
-    );
+    await withDaemon(folders, definition, (client) => {
+      if (client === undefined) refuse('ECONNRESET', 'the daemon exited right after it started');
+      return startServing(session, client, root, options, buckets);
+    });
   } catch (error) {
     launched?.stop();
     if (!stopping.signal.aborted) {
@@ -212,7 +214,9 @@ export const serverHealth = command(
 ).action(async ({ context, folders, output }) => {
   const pools = await definedPools(folders);
   const ask = async (name: string): Promise<boolean> => {
-    const status = (await readDefinition(folders, name)).s3 && (await askDaemon(context, name, { verb: 'status' }));
+    const definition = await readDefinition(folders, name);
+    if (definition.s3 === undefined) return false;
+    const status = await askDaemon(context, name, { verb: 'status' });
     return typeof status?.s3?.endpoint === 'string' && status.health !== 'failing';
   };
   const answers = await Promise.all(

@@ -48,8 +48,15 @@ const option = (name: string, value: string | undefined): string[] => (value ===
 
 async function newKey(file: string): Promise<Command[]> {
   if (await exists(file)) return [];
-  const script = `mkdir -p ${shellWord(join(file, '..'))} && umask 077 && head -c 32 /dev/urandom | base64 > ${shellWord(file)}`;
-  return [run('sh', '-c', `${script} && sync ${shellWord(file)} ${shellWord(join(file, '..'))}`)];
+  const path = shellWord(file);
+  const folder = shellWord(join(file, '..'));
+  const steps = [
+    `mkdir -p ${folder}`,
+    'umask 077',
+    `head -c 32 /dev/urandom | base64 > ${path}`,
+    `sync ${path} ${folder}`,
+  ];
+  return [run('sh', '-c', steps.join(' && '))];
 }
 
 async function poolStep(
@@ -57,12 +64,10 @@ async function poolStep(
   { name, existing, disk = [], code, encrypt }: Answers,
 ): Promise<Step> {
   if (keyFile !== undefined && existing === undefined && !encrypt) refuse('EINVAL', '--key-file needs --encrypt');
-  const key = encrypt && resolve(keyFile ?? join(folders.config, `${name}.key`));
+  const key = encrypt ? resolve(keyFile ?? join(folders.config, `${name}.key`)) : undefined;
   const encryption = key === undefined ? [] : ['--encrypt', '--key-file', key, '--remember-key-file'];
-  const commands = [
-    ...(key === undefined ? [] : await newKey(key)),
-    ostraka('init', name, ...option('--code', code), ...encryption, '--disk', ...disk),
-  ];
+  const commands = key === undefined ? [] : await newKey(key);
+  commands.push(ostraka('init', name, ...option('--code', code), ...encryption, '--disk', ...disk));
   return { title: 'Create the pool', commands: existing === undefined ? commands : [], isEssential: true };
 }
 
@@ -70,16 +75,14 @@ async function mountStep(
   { folders, output, keyFile }: Context,
   { name, existing, mount, boot }: Answers,
 ): Promise<Step> {
-  const status = existing && (await poolStatus(folders, existing));
+  const status = existing === undefined ? undefined : await poolStatus(folders, existing);
   const runs = status !== undefined && status.state !== 'unmounted' && status.state !== 'dead';
   if (runs && status.mountpoint !== mount) {
-    refuse(
-      'EBUSY',
-      `pool "${name}" is ${status.mountpoint === null ? 'served without a mount' : `mounted at ${status.mountpoint}`}`,
-      `Run "ostraka stop ${name}" first.`,
-    );
+    const state = status.mountpoint === null ? 'served without a mount' : `mounted at ${status.mountpoint}`;
+    refuse('EBUSY', `pool "${name}" is ${state}`, `Run "ostraka stop ${name}" first.`);
   }
-  const key = option('--key-file', existing && keyFile);
+
+  const key = existing === undefined ? [] : option('--key-file', keyFile);
   const directory = (await exists(mount)) ? [] : [run('mkdir', '-p', mount)];
   const isInFstab = fstabLinesOf(await readText('/etc/fstab'), name).length > 0;
   if (!boot || isInFstab || !(await isManaged())) {
@@ -90,32 +93,34 @@ async function mountStep(
       isEssential: true,
     };
   }
+
   const { service } = unitNames(name);
   const isRoot = ownUid() === 0;
   const folder = unitFolder(undefined);
-  const isEnabled = (
-    await Promise.all(['multi-user', 'default'].map((each) => exists(join(folder, `${each}.target.wants`, service))))
-  ).includes(true);
+  const links = ['multi-user', 'default'].map((target) => join(folder, `${target}.target.wants`, service));
+  const linksFound = await Promise.all(links.map((link) => exists(link)));
+  const isEnabled = linksFound.includes(true);
+  const hasUnit = isEnabled || (await exists(join(folder, service)));
+  const scope = isRoot ? [] : ['--user'];
+
+  const commands = [...directory];
+  if (runs) commands.push(ostraka('unmount', name));
   // A unit that exists may have options of its own.
-  const install =
-    isEnabled || (await exists(join(folder, service)))
-      ? run('systemctl', ...(isRoot ? [] : ['--user']), 'enable', '--now', service)
-      : ostraka('systemd', 'install', name, mount, '--scrub', 'off', '--enable', ...key);
-  const commands = [...directory, ...(runs ? [ostraka('unmount', name)] : []), install];
+  if (hasUnit) commands.push(run('systemctl', ...scope, 'enable', '--now', service));
+  else commands.push(ostraka('systemd', 'install', name, mount, '--scrub', 'off', '--enable', ...key));
   if (!isRoot) output.warning('the service of a user starts at boot only after "loginctl enable-linger".');
   return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };
 }
 
 function snapshotStep({ name, snapshots }: Answers): Step {
-  const counts = snapshots === undefined || isOff(snapshots) ? undefined : parseKeep(snapshots);
-  const words =
-    counts === undefined
-      ? ['--off']
-      : PERIODS.flatMap((period) => (counts[period] > 0 ? [`--${period}`, String(counts[period])] : []));
-  return {
-    title: 'Take snapshots',
-    commands: snapshots === undefined ? [] : [ostraka('snapshot', 'schedule', name, ...words)],
-  };
+  const title = 'Take snapshots';
+  if (snapshots === undefined) return { title, commands: [] };
+  const counts = isOff(snapshots) ? undefined : parseKeep(snapshots);
+  if (counts === undefined) return { title, commands: [ostraka('snapshot', 'schedule', name, '--off')] };
+
+  const periods = PERIODS.filter((period) => counts[period] > 0);
+  const words = periods.flatMap((period) => [`--${period}`, String(counts[period])]);
+  return { title, commands: [ostraka('snapshot', 'schedule', name, ...words)] };
 }
 
 async function alertStep(context: Context, answers: Answers): Promise<Step> {
@@ -125,29 +130,26 @@ async function alertStep(context: Context, answers: Answers): Promise<Step> {
   if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile))) {
     refuse('ENOENT', `${smtpPasswordFile} does not exist`, 'Nothing was changed.');
   }
+
   // The receiver of a failed run may have the wrong password.
-  const earlier = (await readReceivers(context.folders, name)).filter(
-    ({ target }) => target === mail || target === url,
-  );
+  const receivers = await readReceivers(context.folders, name);
+  const earlier = receivers.filter(({ target }) => target === mail || target === url);
   const server = [
     ...option('--smtp', smtp),
     ...option('--smtp-password-file', smtpPasswordFile),
     ...option('--smtp-security', smtpSecurity),
   ];
-  const file = webhookFile === undefined || webhookFile === '-' ? undefined : webhookFile;
-  const added = [
-    ...(mail === undefined
-      ? []
-      : [ostraka('alert', 'add', name, '--mail', mail, ...server, ...option('--mail-from', mailFrom))]),
-    ...(url === undefined
-      ? []
-      : [
-          {
-            ...ostraka('alert', 'add', name, '--webhook-file', file ?? '-'),
-            input: file === undefined ? url : undefined,
-          },
-        ]),
-  ];
+
+  const added: Command[] = [];
+  if (mail !== undefined) {
+    added.push(ostraka('alert', 'add', name, '--mail', mail, ...server, ...option('--mail-from', mailFrom)));
+  }
+  if (url !== undefined) {
+    const file = webhookFile ?? '-';
+    const { words } = ostraka('alert', 'add', name, '--webhook-file', file);
+    added.push({ words, input: file === '-' ? url : undefined });
+  }
+
   const commands = [
     ...earlier.map(({ id }) => ostraka('alert', 'remove', name, String(id))),
     ...added,
@@ -162,7 +164,8 @@ async function keyForBackup(address: string, file: string): Promise<Command[]> {
   if (commands.length === 0) return [];
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, clock: systemClock, random: systemRandom, signal: AbortSignal.timeout(PROBE_MS) };
-  if ((await findRepository(options).catch(ignoreFailure))?.header !== undefined) {
+  const repository = await findRepository(options).catch(ignoreFailure);
+  if (repository?.header !== undefined) {
     refuse(
       'ENOKEY',
       `${address} holds a backup already, and ${file} does not exist`,
@@ -185,20 +188,11 @@ async function backupStep(
   const key = isSshAddress(address) ? undefined : resolve(backupKeyFile ?? join(folders.config, `${name}.backup-key`));
   let own = BACKUP_NAME;
   for (let number = 2; present.some((each) => each.name === own); number++) own = `${BACKUP_NAME}-${number}`;
-  const add = ostraka(
-    'backup',
-    'add',
-    name,
-    own,
-    '--to',
-    address,
-    '--every',
-    '1d',
-    '--keep',
-    BACKUP_KEEP,
-    ...option('--backup-key-file', key),
-  );
-  return { title, commands: [...(key === undefined ? [] : await keyForBackup(address, key)), add] };
+
+  const schedule = ['--every', '1d', '--keep', BACKUP_KEEP];
+  const add = ostraka('backup', 'add', name, own, '--to', address, ...schedule, ...option('--backup-key-file', key));
+  const makeKey = key === undefined ? [] : await keyForBackup(address, key);
+  return { title, commands: [...makeKey, add] };
 }
 
 function consoleStep(
@@ -208,15 +202,17 @@ function consoleStep(
   // The command replaces all options, so it repeats those that the console has.
   const { tls, domains = [], trustedProxies = [] } = existing?.console ?? {};
   const kept = [
-    ...(tls === undefined ? [] : ['--cert', tls.cert, '--key', tls.key]),
+    ...option('--cert', tls?.cert),
+    ...option('--key', tls?.key),
     ...domains.flatMap((domain) => ['--domain', domain]),
     ...trustedProxies.flatMap((proxy) => ['--trusted-proxy', proxy]),
   ];
   const asks = listen !== undefined && output.interactive && yes === undefined;
-  const commands = [
-    ...(listen === undefined ? [] : [ostraka('console', 'enable', name, '--listen', listen, ...kept)]),
-    ...(asks || file !== undefined ? [ostraka('console', 'password', name, ...option('--password-file', file))] : []),
-  ];
+  const commands: Command[] = [];
+  if (listen !== undefined) commands.push(ostraka('console', 'enable', name, '--listen', listen, ...kept));
+  if (asks || file !== undefined) {
+    commands.push(ostraka('console', 'password', name, ...option('--password-file', file)));
+  }
   return { title: 'Serve the console', commands };
 }
 

@@ -67,10 +67,10 @@ type Settle = <T>(
 function settler({ output }: Context, asks: boolean): Settle {
   return async (given, question, usual, check) => {
     if (given !== undefined || !asks) return check(given ?? usual);
+    const prompt = usual === '' ? `${question}: ` : `${question} [${usual}]: `;
     for (;;) {
-      const answer =
-        (await output.ask(`${question}${usual === '' ? '' : ` [${usual}]`}: `)) ??
-        refuse('ECANCELED', 'nothing was changed');
+      const answer = await output.ask(prompt);
+      if (answer === undefined) refuse('ECANCELED', 'nothing was changed');
       try {
         return await check(answer || usual);
       } catch (thrown) {
@@ -81,7 +81,9 @@ function settler({ output }: Context, asks: boolean): Settle {
 }
 
 function yesOrNo(text: string): boolean {
-  return /^y(es)?$/i.test(text) || (!isOff(text) && refuse('EINVAL', 'answer yes or no'));
+  if (/^y(es)?$/i.test(text)) return true;
+  if (isOff(text)) return false;
+  return refuse('EINVAL', 'answer yes or no');
 }
 
 /** Returns a check that keeps the text. */
@@ -91,6 +93,8 @@ const checked =
     check(text);
     return text;
   };
+
+/** Works like `checked`, but an empty answer or "off" gives undefined. */
 const unlessOff =
   (check: (text: string) => unknown) =>
   (text: string): string | undefined =>
@@ -108,14 +112,13 @@ async function checkDisks(
   const disks = expandDirectories(words);
   await refuseBareDirectories(disks);
   const layout = { folders, name, disks, code: code === undefined ? code : parseCode(code), witnesses: [], zones: [] };
-  const { codes, warnings } = await previewPool(
-    layout,
-    disks.map(() => ''),
-  );
+  const noGroups = disks.map(() => '');
+  const { codes, warnings } = await previewPool(layout, noGroups);
   const chosen = codes.find((each) => each.chosen);
   if (chosen !== undefined) {
     output.note(
-      `Code ${chosen.code} gives ${formatSize(chosen.usable_bytes)}, and has parity for ${plural(parseCode(chosen.code).m, 'lost disk')}.`,
+      `Code ${chosen.code} gives ${formatSize(chosen.usable_bytes)}, ` +
+        `and has parity for ${plural(parseCode(chosen.code).m, 'lost disk')}.`,
     );
   }
   output.warnings(warnings);
@@ -148,7 +151,10 @@ async function alertAnswers(
     refuse('EINVAL', '--no-alert cannot be combined with a receiver');
   }
   if (given.mail === undefined && given.smtp !== undefined) refuse('EINVAL', '--smtp needs --mail');
-  if (!given.alert || (given.mail === undefined && (given.webhookFile !== undefined || !isNeeded))) return {};
+  if (!given.alert) return {};
+  const hasOtherReceiver = given.webhookFile !== undefined || !isNeeded;
+  if (given.mail === undefined && hasOtherReceiver) return {};
+
   const target = await settle(
     given.mail,
     'Where should alerts go? A mail address, the URL of a webhook, or "none"',
@@ -162,10 +168,13 @@ async function alertAnswers(
         );
       }
       const type = given.mail === undefined && /^https?:/i.test(text) ? 'webhook' : 'mail';
-      return unlessOff(() => checkTarget({ type, target: text }))(text);
+      if (isOff(text)) return undefined;
+      checkTarget({ type, target: text });
+      return text;
     },
   );
   if (target === undefined || /^https?:/i.test(target)) return { mail: undefined, webhook: target };
+
   const question = 'The mail server, as [USER@]HOST[:PORT], or "sendmail" for that of this machine';
   const smtp = await settle(given.smtp, question, 'sendmail', (text) =>
     text === 'sendmail' ? undefined : checked(parseSmtpServer)(text),
@@ -191,16 +200,19 @@ export async function answersOf(
   const name = await settle(given.new, 'The name of the pool', 'nas', checked(checkPoolName));
   const existing = await findDefinition(context.folders, name);
   if (existing !== undefined) checkExisting(existing, given);
-  const has = existing && (await inspect(existing));
-  const disksOf = (words: readonly string[]): Promise<string[]> => checkDisks(context, name, words, given.code);
-  const question = 'Its disks: one empty directory on each, separated by spaces';
-  const disk = existing
-    ? []
-    : await (given.disk
-        ? disksOf(given.disk)
-        : settle(undefined, question, '', (text) => disksOf(text.match(/\S+/g) ?? [])));
-  const encrypt =
-    !existing && (await settle(given.encrypt && 'yes', 'Encrypt it? That cannot be changed later', 'no', yesOrNo));
+  const has = existing === undefined ? undefined : await inspect(existing);
+
+  let disk: string[] = [];
+  let encrypt = false;
+  if (existing === undefined) {
+    const disksOf = (words: readonly string[]): Promise<string[]> => checkDisks(context, name, words, given.code);
+    const question = 'Its disks: one empty directory on each, separated by spaces';
+    if (given.disk) disk = await disksOf(given.disk);
+    else disk = await settle(undefined, question, '', (text) => disksOf(text.match(/\S+/g) ?? []));
+    const givenAnswer = given.encrypt ? 'yes' : undefined;
+    encrypt = await settle(givenAnswer, 'Encrypt it? That cannot be changed later', 'no', yesOrNo);
+  }
+
   const mount = await settle(given.mount, 'Its mount point', existing?.lastMountpoint ?? `/srv/${name}`, (text) =>
     resolve(text),
   );
@@ -211,6 +223,7 @@ export async function answersOf(
   );
   const scrub = given.scrub ?? (has?.scrub === true ? undefined : DEFAULT_SCRUB);
   if (scrub !== undefined) settingKey('scrub-interval').parse(scrub);
+
   const alert = await alertAnswers(settle, given, has?.alerts !== true);
   const backup = await unlessPresent(given.backup, Boolean(has?.backups.length), () =>
     settle(
@@ -221,6 +234,7 @@ export async function answersOf(
     ),
   );
   if (backup === undefined && given.backupKeyFile !== undefined) refuse('EINVAL', '--backup-key-file needs --backup');
+
   const usual = given.yes && given.consolePasswordFile === undefined ? 'none' : DEFAULT_CONSOLE_LISTEN;
   const console = await unlessPresent(given.console, existing?.console !== undefined, () =>
     settle(given.console, 'The address of the web console, or "none"', usual, unlessOff(parseListen)),

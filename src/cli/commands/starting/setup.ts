@@ -12,7 +12,7 @@ import { readReceivers } from '../../../admin/monitoring/alerts/receivers.js';
 import { activePeriods } from '../../../pool/jobs/snapshot-schedule.js';
 import { command, type Session } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { askDaemon, withPool } from '../../shared/with-pool.js';
+import { askDaemon, withPool, type Work } from '../../shared/with-pool.js';
 import { printDoctor } from '../monitoring/doctor.js';
 import { ownCommand } from '../mounting/system.js';
 import { planOf, type Command, type Step } from './setup-plan.js';
@@ -22,25 +22,26 @@ const lineOf = ({ words }: Command): string => words.map(shellWord).join(' ');
 
 async function inspect(session: Session, { name }: PoolDefinition): Promise<Present> {
   const context = { ...session, folders: await foldersOfPool(session.folders, name) };
-  const alerts = (await readReceivers(context.folders, name)).length > 0;
-  return withPool(
-    context,
-    name,
-    'setup',
-    async (client) => ({
-      snapshots: activePeriods((await client.request({ verb: 'snapshot-schedule' })).schedule).length > 0,
-      scrub: (await client.request({ verb: 'settings', settings: {} })).settings?.scrubIntervalMs !== undefined,
-      alerts,
-      backups: (await client.request({ verb: 'backup-list' })).backups,
-    }),
-    { quiet: true, showsProgress: false },
-  );
+  const receivers = await readReceivers(context.folders, name);
+  const work: Work<Present> = async (client) => {
+    const { schedule } = await client.request({ verb: 'snapshot-schedule' });
+    const { settings } = await client.request({ verb: 'settings', settings: {} });
+    const { backups } = await client.request({ verb: 'backup-list' });
+    return {
+      snapshots: activePeriods(schedule).length > 0,
+      scrub: settings?.scrubIntervalMs !== undefined,
+      alerts: receivers.length > 0,
+      backups,
+    };
+  };
+  return withPool(context, name, 'setup', work, { quiet: true, showsProgress: false });
 }
 
 /** The command has the terminal, so it can ask for a password. With `--json`, its output goes to standard error. */
-async function succeeds(output: Output, { words: [program = '', ...rest], input }: Command): Promise<boolean> {
-  const [path = '', ...words] = [...(program === 'ostraka' ? ownCommand() : [program]), ...rest];
-  const child = spawn(path, words, {
+async function succeeds(output: Output, { words, input }: Command): Promise<boolean> {
+  const commandLine = words[0] === 'ostraka' ? [...ownCommand(), ...words.slice(1)] : words;
+  const [path = '', ...args] = commandLine;
+  const child = spawn(path, args, {
     stdio: [input === undefined ? 'inherit' : 'pipe', output.wantsJson ? 2 : 'inherit', 'inherit'],
   });
   child.stdin?.on('error', () => undefined).end(input);
@@ -78,7 +79,7 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
   let backups: Present['backups'] = [];
   const answers = await answersOf(session, given, async (pool) => {
     const present = await inspect(session, pool);
-    ({ backups } = present);
+    backups = present.backups;
     return present;
   });
   const pool = answers.name;
@@ -93,10 +94,10 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
     if (!output.interactive) {
       refuse('EINVAL', 'there is no terminal on which to confirm the plan, so nothing was changed', 'Add --yes.');
     }
-    if (!/^y(es)?$/i.test((await output.ask('Run these commands? (yes/no) ')) ?? '')) {
-      refuse('ECANCELED', 'nothing was changed');
-    }
+    const answer = await output.ask('Run these commands? (yes/no) ');
+    if (!/^y(es)?$/i.test(answer ?? '')) refuse('ECANCELED', 'nothing was changed');
   }
+
   const undone = await carryOut(output, steps);
   const doctor = await askDaemon(session, pool, { verb: 'doctor' }).catch(ignoreFailure);
   if (doctor !== undefined) {

@@ -44,9 +44,10 @@ function listAndRemove(kind: Kind) {
     remoteCommand('list|show', 'show the rules of a bucket, or of all buckets', {
       takes: { ...POOL, '[BUCKET]': 'the bucket' },
       examples: ['photos', 'photos site'],
-    }).action(async ({ output, ask }, { bucket }) =>
-      printRules(output, kind, (await ask({ verb: 'rules-list', bucket })).items),
-    ),
+    }).action(async ({ output, ask }, { bucket }) => {
+      const { items } = await ask({ verb: 'rules-list', bucket });
+      printRules(output, kind, items);
+    }),
     remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
       takes: { ...POOL, '<BUCKET>': 'the bucket', '[RULE]': 'the name of the rule', '--all': 'remove all rules' },
       help: '\nThe changes that wait for the target already are still delivered.',
@@ -71,15 +72,11 @@ export const notification = noun('notification', 'send the changes of a bucket t
 By default, the rule selects the events created, removed and expired. Changes
 through the mount raise events too, when a file is closed, renamed or deleted.`,
     examples: ['photos site indexer', 'photos site indexer --event put --prefix raw/'],
-  }).action(
-    async (
-      { output, ask },
-      { bucket, target, id = target, prefix = '', suffix = '', event = ['created', 'removed', 'expired'] },
-    ) => {
-      const rule = { id, target, prefix, suffix, events: event.map(eventOf) };
-      printRules(output, 'notification', [await ask({ verb: 'notification-set', bucket, rule })]);
-    },
-  ),
+  }).action(async ({ output, ask }, given) => {
+    const { bucket, target, id = target, prefix = '', suffix = '', event = ['created', 'removed', 'expired'] } = given;
+    const rule = { id, target, prefix, suffix, events: event.map(eventOf) };
+    printRules(output, 'notification', [await ask({ verb: 'notification-set', bucket, rule })]);
+  }),
   ...listAndRemove('notification'),
 ]);
 
@@ -106,11 +103,6 @@ lock. The permanent deletion of a version is never replicated.
 "ostraka target list" shows how far the target is behind.`,
     examples: ['photos site far', 'photos site far --prefix raw/ --new-only'],
   }).action(async ({ output, ask }, { bucket, target, id = target, prefix = '', tag = [], ...given }) => {
-    const switches = {
-      enabled: !given.disabled,
-      existing: !given.newOnly,
-      delete_markers: !given.skipDeleteMarkers && tag.length === 0,
-    };
     const rule = {
       id,
       target,
@@ -118,7 +110,9 @@ lock. The permanent deletion of a version is never replicated.
       tags: tag.map(tagOf),
       priority: 0,
       storage_class: given.storageClass,
-      ...switches,
+      enabled: !given.disabled,
+      existing: !given.newOnly,
+      delete_markers: !given.skipDeleteMarkers && tag.length === 0,
     };
     printRules(output, 'replication', [await ask({ verb: 'replication-set', bucket, rule })]);
   }),

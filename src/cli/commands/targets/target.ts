@@ -10,7 +10,7 @@ import { BACKLOG_DEFAULT } from '../../../copies/targets/limits.js';
 import { readKeyFile } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { type Given, invalid, names, POOL } from '../../shared/parameters.js';
-import { formatNames } from '../../shared/values.js';
+import { formatNames, present } from '../../shared/values.js';
 import { ownCredentials } from '../backups/places.js';
 
 function parseCount(text: string, option: string): number {
@@ -39,15 +39,21 @@ async function accessOf(session: Session, given: Given<typeof ACCESS>): Promise<
   if ([webhook, webhookFile, nats, s3].filter((each) => each !== undefined).length !== 1) {
     refuse('EINVAL', 'give one of --webhook, --webhook-file, --nats and --s3');
   }
-  const read = async (file: string | undefined): Promise<string | undefined> =>
-    file && withoutByteOrderMark((await readKeyFile(session, file)).reveal().toString()).trim();
+  const read = async (file: string | undefined): Promise<string | undefined> => {
+    if (file === undefined || file === '') return file;
+    const secret = await readKeyFile(session, file);
+    return withoutByteOrderMark(secret.reveal().toString()).trim();
+  };
   const url = webhook ?? nats ?? s3 ?? (await read(webhookFile)) ?? '';
   const credentials = s3 === undefined ? undefined : ownCredentials(session, s3);
   if (credentials?.sessionToken !== undefined) {
     session.output.warning('the keys in the environment are temporary, so the replication will fail once they expire.');
   }
+
   const ca = given.ca === undefined || session.remote ? given.ca : resolve(given.ca);
-  const kind = s3 !== undefined ? 's3' : nats !== undefined ? 'nats' : 'webhook';
+  let kind: AccessFields['kind'] = 'webhook';
+  if (s3 !== undefined) kind = 's3';
+  else if (nats !== undefined) kind = 'nats';
   return { kind, url, token: await read(tokenFile), ca, batch, subject, jetstream, credentials };
 }
 
@@ -82,17 +88,16 @@ secret URL with --webhook-file.`,
   const access = await accessOf(session, given);
   await session.open(async (client, { unmounted }) => {
     const report = await client.request({ verb: 'target-add', name, ...access, buckets, backlog, replace });
-    const tested = client.request({ verb: 'target-test', name, connectOnly: true }).then(({ warnings }) => warnings);
-    output.warnings(
-      await tested.catch((thrown: unknown) => [
-        `the target was added, but its test failed: ${asOperatingError(thrown).message}`,
-      ]),
-    );
+    try {
+      const { warnings } = await client.request({ verb: 'target-test', name, connectOnly: true });
+      output.warnings(warnings);
+    } catch (thrown) {
+      output.warning(`the target was added, but its test failed: ${asOperatingError(thrown).message}`);
+    }
     output.line(`Target "${name}" is ${report.address}. Its ARN is ${report.arn}.`);
     if (report.used_by.length === 0) {
-      output.line(
-        `Use it with: ostraka ${access.kind === 's3' ? 'replication' : 'notification'} add ${pool} BUCKET ${name}`,
-      );
+      const verb = access.kind === 's3' ? 'replication' : 'notification';
+      output.line(`Use it with: ostraka ${verb} add ${pool} BUCKET ${name}`);
     }
     if (unmounted) output.line('It receives changes only while the pool is mounted or served.');
     output.result({ pool, ...report });
@@ -110,26 +115,27 @@ export const target = noun('target', 'manage the servers that receive notificati
       'There are no targets. Define one with "ostraka target add".',
       ['TARGET', 'KIND', 'BACKLOG', 'LAG', 'USED BY', 'ADDRESS'],
       (each) => {
-        const lag = each.backlog > 0 ? spanText(each.lag_seconds) : each.scanning ? 'scanning' : '-';
+        const withoutBacklog = each.scanning ? 'scanning' : '-';
+        const lag = each.backlog > 0 ? spanText(each.lag_seconds) : withoutBacklog;
         return [each.name, each.kind, each.backlog, lag, formatNames(each.used_by), each.address];
       },
     );
     for (const each of items) {
-      for (const text of [
+      const troubles = present(
         behindText(each),
         refusedText(each),
         lacksText(each),
-        each.dropped > 0 ? droppedText(each) : undefined,
-      ]) {
-        if (text !== undefined) output.paragraph(text);
-      }
+        each.dropped > 0 && droppedText(each),
+      );
+      for (const text of troubles) output.paragraph(text);
     }
   }),
   remoteCommand('test', 'contact a target, and send it a test event', {
     takes: TARGET,
     examples: ['photos indexer'],
   }).action(async ({ output, ask }, { target: name }) => {
-    output.warnings((await ask({ verb: 'target-test', name, connectOnly: false })).warnings);
+    const { warnings } = await ask({ verb: 'target-test', name, connectOnly: false });
+    output.warnings(warnings);
     output.line(`Target "${name}" has answered.`);
   }),
   remoteCommand('resync', 'copy the versions that an S3 target lacks', {
@@ -153,18 +159,16 @@ The events that are discarded are lost. While a rule names an S3 target, that
 keeps its counts, and a scan queues the versions that it lacks again.`,
     examples: ['photos indexer --oldest 1', 'photos indexer --oldest 0'],
   }).action(async ({ output, ask }, { target: name, oldest }) => {
-    output.line(
-      `Discarded ${plural((await ask({ verb: 'target-clear', name, oldest })).discarded, 'change')} of target "${name}".`,
-    );
+    const { discarded } = await ask({ verb: 'target-clear', name, oldest });
+    output.line(`Discarded ${plural(discarded, 'change')} of target "${name}".`);
   }),
   remoteCommand('remove|delete', 'remove a target', {
     takes: { ...TARGET, '--force': 'remove it although rules name it, and discard its backlog' },
     examples: ['photos indexer'],
   }).action(async ({ output, ask, read }, { target: name, force = false }) => {
     // Each partition of a cluster knows only its own buckets, and would remove the target while another refuses.
-    const report = force
-      ? undefined
-      : (await read((client) => client.request({ verb: 'target-list' }))).items.find((each) => each.name === name);
+    const targets = force ? undefined : await read((client) => client.request({ verb: 'target-list' }));
+    const report = targets?.items.find((each) => each.name === name);
     if (report !== undefined && report.used_by.length > 0) {
       refuse(
         'EBUSY',
