@@ -48,7 +48,9 @@ only for what is changed or deleted afterwards. Every user can browse it at
 MOUNTPOINT/.ostraka/snapshots/SNAPSHOT, with the permissions of that moment.
 
 The commands work whether the pool is mounted, served or not running.
-In a cluster they apply to the named partition, unless you give --all.
+
+The name of a cluster stands for all its partitions, and NAME.N for one. If
+"ostraka cluster scope" says that the name means partition 0, add --all.
 
 Example:
   ostraka snapshot create photos monday
