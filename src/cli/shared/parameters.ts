@@ -1,6 +1,6 @@
 /** Describes the arguments and options of a command, and infers the types of their values from how they are spelled. */
 import { OWNER_ID_MAX } from '../../admin/limits.js';
-import { OperatingError, type ErrnoName, isErrno, refuse } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { parseEnd } from '../../base/values/moment.js';
@@ -135,13 +135,6 @@ export function parseOwnerId(text: string, option: string): number {
   const idCommand = option === '--uid' ? 'id -u USER' : 'id -g USER';
   return invalid(option, text, `Give a number from 0 to ${OWNER_ID_MAX}, as "${idCommand}" prints it.`);
 }
-
-/** Returns a rejection handler that expects one error, and passes the others on. */
-export const unless =
-  (code: ErrnoName) =>
-  (error: unknown): undefined => {
-    if (!isErrno(error, code)) throw error;
-  };
 
 export function needsConfirmation(what: string): OperatingError {
   return new OperatingError('EALREADY', `${what} Nothing was changed.`, {

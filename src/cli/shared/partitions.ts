@@ -4,6 +4,7 @@
  */
 import type { Client } from '../../admin/operations.js';
 import { asOperatingError, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { partitionName, partitionNames } from '../../pool/config/partition-name.js';
 import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import type { Context } from './context.js';
@@ -14,6 +15,15 @@ import { askDaemon } from './with-pool.js';
 
 /** These act on the entire cluster, so the name of a partition must not reach them as that of the cluster. */
 const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;
+
+/** These must also work while the node gives no answer: they report that themselves, or use this machine's files. */
+const WORKS_WITHOUT_NODE = /^(status|events|audit|alert|settings)\b/;
+
+/**
+ * The pool is no cluster (EINVAL), its daemon is too old for the request (EPROTO, or ENOENT over HTTP), or the caller
+ * may not ask (EACCES). After any other failure, a command for the whole cluster would run for partition 0 alone.
+ */
+const ignoreNoScope = ignoreCodes('EINVAL', 'EPROTO', 'ENOENT', 'EACCES');
 
 interface Cluster {
   readonly cluster: string;
@@ -33,13 +43,14 @@ async function definedCluster({ folders }: Context, pool: string | undefined): P
  * Returns undefined unless the pool is a partition. While the node is not running, the definitions on this machine tell
  * what they can.
  */
-async function clusterOf(context: Context, pool: string | undefined): Promise<Cluster | undefined> {
+async function clusterOf(context: Context, title: string, pool: string | undefined): Promise<Cluster | undefined> {
   const { remote } = context;
-  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(ignoreFailure);
+  const ignore = WORKS_WITHOUT_NODE.test(title) ? ignoreFailure : ignoreNoScope;
+  if (remote !== undefined) return remote(pool).request({ verb: 'cluster-scope' }).catch(ignore);
 
   const cluster = await definedCluster(context, pool);
   if (cluster === undefined) return undefined;
-  const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(ignoreFailure);
+  const answer = await askDaemon(context, cluster, { verb: 'cluster-scope' }).catch(ignore);
   if (answer !== undefined) return answer;
 
   for (let partitions = 1; ; partitions++) {
@@ -54,7 +65,7 @@ export async function firstPartition(context: Context, title: string, text: unkn
   const name = /^(.+)\.0$/.exec(text)?.[1];
   if (name === undefined || !isPoolName(`${name}.0`)) return undefined;
   if (context.remote !== undefined) {
-    const served = await clusterOf(context, undefined);
+    const served = await clusterOf(context, title, undefined);
     return served?.cluster === name ? name : undefined;
   }
 
@@ -86,7 +97,7 @@ export async function reachOf(
   asked: Asked,
 ): Promise<Reach> {
   if (span === undefined || span === 'named' || pool === '' || (span === 'own' && asked === 'all')) return {};
-  const found = await clusterOf(context, pool);
+  const found = await clusterOf(context, title, pool);
   if (asked === 'all' && found === undefined) refuse('EINVAL', `pool "${pool}" is not a cluster`, 'Leave out --all.');
   if (found === undefined) return {};
   const { cluster, partitions, scope } = found;

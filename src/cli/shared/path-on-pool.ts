@@ -5,6 +5,7 @@ import type { Place } from '../../admin/api/paths.js';
 import type { Client, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { exists } from '../../base/owned-files.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { findDefinition, readDefinition } from '../../pool/config/pool-definition.js';
@@ -72,7 +73,9 @@ export async function withPath<T>(
   // A path that leads into the mount may also exist, as it was typed, below the root of the pool.
   const isAmbiguous = async (client: Client): Promise<boolean> => {
     if (literal === path || text === '.' || text.startsWith('./')) return false;
-    const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreFailure);
+    // A daemon of an earlier version refuses the request with EPROTO.
+    const ignoreMissing = ignoreCodes('ENOENT', 'ENOTDIR', 'EPROTO');
+    const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreMissing);
     return found !== undefined;
   };
   const checked: Work<T> = async (client, opened) => {

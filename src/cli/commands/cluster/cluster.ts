@@ -7,6 +7,7 @@ import { must } from '../../../base/assert.js';
 import { systemRandom, systemClock } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { OperatingError, asOperatingError, refuse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatCode, parseCode } from '../../../base/values/code.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
@@ -32,7 +33,6 @@ import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
-import { unless } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { listeningOf } from '../s3/servers.js';
@@ -476,7 +476,7 @@ async function awaitSuccessors(
 async function stopNode({ folders }: Context, name: string): Promise<void> {
   await withDaemon(folders, await readDefinition(folders, name), async (client) => {
     // A node that closes the connection is stopping already.
-    const answer = await client?.request({ verb: 'stop', lazy: false }).catch(unless('ECONNRESET'));
+    const answer = await client?.request({ verb: 'stop', lazy: false }).catch(ignoreCodes('ECONNRESET'));
     if (answer !== undefined) await waitForExit(answer.pid);
   });
 }

@@ -16,6 +16,7 @@ import {
   allSettled,
   refuse,
 } from '../../../base/errors.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
@@ -140,7 +141,7 @@ export const clusterDemo = command(
 /** The cluster records the addresses of its stores, so later runs keep the ports of the first. */
 async function prepare(root: string, wantedPort: number): Promise<Hosts> {
   const file = join(root, 'port');
-  const storedPort = await readFile(file, 'utf8').catch(ignoreFailure);
+  const storedPort = await readFile(file, 'utf8').catch(ignoreAbsent);
   const port = Number(storedPort ?? wantedPort);
   if (!(port > 0 && port + PORT_SPAN <= PORT_MAX)) refuse('EINVAL', `--port must be from 1 to ${PORT_MAX - PORT_SPAN}`);
   const hosts = [new DemoHost(root, 1, port), new DemoHost(root, 2, port), new DemoHost(root, 3, port)] as const;

@@ -5,6 +5,7 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { DiskAnswer } from '../../../admin/disks/operations.js';
 import { OperatingError } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
@@ -19,7 +20,7 @@ import { noun, remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { statusOf } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
-import { POOL, unless } from '../../shared/parameters.js';
+import { POOL } from '../../shared/parameters.js';
 import { serverPath } from '../../shared/path-on-pool.js';
 import { ticking } from '../../shared/progress.js';
 import { diskCells } from '../reports.js';
@@ -207,7 +208,7 @@ directory again, empty it first.`,
       // Without a mount, the job runs only while this command keeps the pool open.
       refuseFailed(await watchJob(output, client, 'heal'));
       // A second request removes the disk at once, unless the daemon has already removed it.
-      const second = await remove().catch(unless('ENOENT'));
+      const second = await remove().catch(ignoreCodes('ENOENT'));
       return second ?? { ...first, gone: true };
     });
     const later =

@@ -7,6 +7,7 @@ import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, isErrno, orElse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatDuration, parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -19,7 +20,7 @@ import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
-import { POOL, unless } from '../../shared/parameters.js';
+import { POOL } from '../../shared/parameters.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
 import { RATE, paceHelp, PRIORITY, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
@@ -266,7 +267,8 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
   open((client, opened) => {
     const waits = waitsFor(given, opened);
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
-      const status = waits && job.state === 'done' ? await requestStatus(client).catch(unless('EACCES')) : undefined;
+      const status =
+        waits && job.state === 'done' ? await requestStatus(client).catch(ignoreCodes('EACCES')) : undefined;
       // The name of a cluster stands for all its partitions.
       if (status !== undefined && status.cluster?.name === status.pool) {
         await finishInOtherPartitions(context, status, 'heal');

@@ -6,6 +6,7 @@ import { access, realpath, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { deliverWithoutDaemon, recordServiceFailure } from '../../../admin/client/crash-report.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
 import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
@@ -276,7 +277,7 @@ async function readUrl(file: string): Promise<string> {
 const mayExecute = (path: string): Promise<boolean> => access(path, constants.X_OK).then(() => true, orElse(false));
 
 async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinition, path: string): Promise<void> {
-  const found = await stat(path).catch(ignoreFailure);
+  const found = await stat(path).catch(ignoreAbsent);
   const hint = 'Give the path of a program or script, without arguments.';
   if (found === undefined) throw new OperatingError('ENOENT', 'the command does not exist', { path, hint });
   if (!found.isFile() || !(await mayExecute(path))) {

@@ -2,6 +2,7 @@
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { formatDuration, formatMicroseconds, parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
@@ -19,7 +20,6 @@ import type { Context } from '../../shared/context.js';
 import { exitCodeOf } from '../../shared/exit-codes.js';
 import { allPools } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
-import { unless } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 
@@ -149,7 +149,7 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
  */
 async function sample(context: Context, name: string, required: boolean): Promise<TrafficSample | undefined> {
   const asked = askDaemon(context, name, { verb: 'traffic' });
-  const found = await (required ? asked : asked.catch(unless('ECONNRESET')));
+  const found = await (required ? asked : asked.catch(ignoreCodes('ECONNRESET')));
   if (found !== undefined || !required) return found;
   const definition = await readDefinition(context.folders, name);
   await refuseWaitingMount(definition);

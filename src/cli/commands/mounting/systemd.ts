@@ -5,7 +5,8 @@
 import { readFile, rm, stat } from 'node:fs/promises';
 import { resolve, dirname, isAbsolute, join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
-import { crashOnBug, OperatingError, orElse, ignoreFailure, refuse } from '../../../base/errors.js';
+import { crashOnBug, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { printable, shellWord } from '../../../base/printable.js';
 import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
@@ -295,7 +296,7 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
   const { service, scrub, timer } = unitNames(name);
   const there: string[] = [];
   for (const unit of [timer, scrub, service]) {
-    const found = await stat(join(folder, unit)).catch(ignoreFailure);
+    const found = await stat(join(folder, unit)).catch(ignoreAbsent);
     if (found !== undefined) there.push(unit);
   }
   if (there.length === 0) {

@@ -20,6 +20,7 @@ import { createSlot, newestAuthentic, openSlot, proveChange, type NewSlot } from
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { Secret } from '../../../base/crypto/secret.js';
 import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment } from '../../../base/values/moment.js';
@@ -265,7 +266,7 @@ function newSlot({ keys, definition, list }: Keyring, key: Omit<NewSlot, 'number
 async function readNewSlot(keyring: Keyring, file: string | undefined): Promise<KeySlot> {
   const { context, definition, list } = keyring;
   const key = await readNewSecret(context, file, '--new-key-file', placesOf(definition));
-  const existing = await unlock(definition, [list], key.secret).catch(ignoreFailure);
+  const existing = await unlock(definition, [list], key.secret).catch(ignoreCodes('EACCES'));
   if (existing === undefined) return newSlot(keyring, key);
   return refuse('EEXIST', `the new key is already in slot ${existing.slot.number}`, 'Nothing was changed.');
 }

@@ -1,6 +1,7 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { OperatingError, refuse, ignoreFailure } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { parseDuration } from '../../../base/values/duration.js';
@@ -19,7 +20,7 @@ import {
 import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
-import { repeated, type Given, POOL, unless, invalid } from '../../shared/parameters.js';
+import { repeated, type Given, POOL, invalid } from '../../shared/parameters.js';
 import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
 
@@ -209,7 +210,7 @@ async function run(output: Output, client: Client, name: string | undefined, dry
   // A daemon of an older release refuses `withUploads`, and expires no uploads without a rule.
   const all =
     name === undefined
-      ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(unless('EPROTO'))
+      ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(ignoreCodes('EPROTO'))
       : undefined;
   const totals = noTotals();
   let count = 0;

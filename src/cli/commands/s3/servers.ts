@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { refuseOpenPool, refuseWaitingMount } from '../../../admin/client/pool-status.js';
 import type { ControlRequest, AnswerOf } from '../../../admin/operations.js';
 import { systemRandom } from '../../../base/async/clock.js';
-import { refuse, ignoreFailure } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { parseCount } from '../../../base/values/number.js';
 import { nodeNotRunning } from '../../../pool/config/cluster-settings.js';
 import { consoleListen, type ConsoleSettings } from '../../../pool/config/console-settings.js';
@@ -299,7 +299,11 @@ export function parseLimits(texts: readonly string[]): Partial<Record<LimitName,
 async function hasCompat({ context, folders, pool }: Session): Promise<boolean> {
   const { s3, cluster } = await readDefinition(folders, pool);
   if (cluster === undefined) return s3?.compat !== undefined;
-  const status = await askDaemon(context, pool, { verb: 'status' }).catch(ignoreFailure);
+  const status = await askDaemon(context, pool, { verb: 'status' }).catch((thrown: unknown) => {
+    // This machine's definition may be older than the cluster's settings, so it cannot stand in for them.
+    const { code, message } = asOperatingError(thrown);
+    return refuse(code, message, 'Try again, or give --compat minio or --compat none.');
+  });
   const current = status?.s3 ?? s3;
   return current?.compat !== undefined;
 }
