@@ -23,8 +23,7 @@ const DETAILS = {
   '--etcd-key <FILE>': "that certificate's private key",
   '--etcd-user <USER>': 'a user of etcd',
   '--etcd-password-file <FILE>': "the file that holds this user's password",
-  '--etcd-timeout <DURATION>':
-    'the time limit of a request to etcd, for a slow link (default: ' + `${ETCD_TIMEOUT_SECONDS.usual}s)`,
+  '--etcd-timeout <DURATION>': `the time limit of a request to etcd, for a slow link (default: ${ETCD_TIMEOUT_SECONDS.usual}s)`,
 } as const;
 const URLS = { about: "the client URLs of etcd's members", collect, local: true } as const;
 

@@ -211,13 +211,13 @@ directory again, empty it first.`,
       const second = await remove().catch(ignoreCodes('ENOENT'));
       return second ?? { ...first, gone: true };
     });
-    const later =
-      `It leaves the pool when its shards are rebuilt. ` + `Watch the progress with: ostraka heal ${pool} --watch`;
+    const later = 'It leaves the pool when its shards are rebuilt.';
+    const advice = `Watch the progress with: ostraka heal ${pool} --watch`;
     output.result(answer);
     if (answer.gone) {
       output.line(`${diskText(answer.disk)} is no longer a disk of pool "${pool}" and can be unplugged.`);
     } else {
-      output.line(`${diskText(answer.disk)} is declared failed. ${later}`);
+      output.line(`${diskText(answer.disk)} is declared failed. ${later} ${advice}`);
     }
   }),
   remoteCommand('clear', 'reset the error count of a disk, or of all disks', {

@@ -37,8 +37,7 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
     '<MOUNTPOINT>': 'a directory without files',
     '--foreground': 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services',
     '-o, --options <OPT,...>': { about: `mount options: ${mountOptionNames}`, collect: append, default: [] },
-    '--binding <NAME>':
-      `the FUSE binding: ${BINDINGS.join(', ')} ` + '(docs/start/mounting.md lists the limits of the latter)',
+    '--binding <NAME>': `the FUSE binding: ${BINDINGS.join(', ')} (docs/start/mounting.md lists the limits of the latter)`,
   },
   examples: ['photos /srv/photos', 'photos /srv/photos -o ro,allow_other'],
 }).action(async ({ context, output, pool }, { mountpoint, foreground, options, binding }) => {
