@@ -1,6 +1,7 @@
 /** Reaches a backup's repository for the operations that set it up. */
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { plural } from '../../base/plural.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { DestinationAccess } from '../../copies/backup/definitions.js';
@@ -51,7 +52,9 @@ export async function examine(
   const options = optionsOf(host, destination, work);
   if (whole !== undefined && host.cluster?.partition !== 0) return { warnings, slot: undefined };
   if (whole !== undefined) {
-    const outerHeader = await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure);
+    // The directory may not exist yet, or the address may hold the repositories of the partitions.
+    const ignoreNoRepository = ignoreCodes('ENOENT', 'ENXIO', 'ENOTEMPTY');
+    const outerHeader = await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreNoRepository);
     if (outerHeader !== undefined) {
       refuse(
         'EEXIST',

@@ -1,7 +1,8 @@
 /** The operation that restores a backup. */
 import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
-import { asOperatingError, orElse, refuse } from '../../base/errors.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import type { OpenPart } from '../../copies/backup/choose-parts.js';
 import { normaliseDestination } from '../../copies/backup/open-destination.js';
 import type { ReceiveResult } from '../../copies/backup/results.js';
@@ -82,8 +83,8 @@ export const restoreOperations = [
               backup === undefined && ['ENOTEMPTY', 'ENOENT'].includes(asOperatingError(thrown).code);
             if (!mayBeCluster) throw thrown;
             return fromParts(async (open) => {
-              const points = await pointsOfPart(open, 0).catch(orElse([]));
-              if (points.length === 0) throw thrown;
+              const points = await pointsOfPart(open, 0).catch(ignoreCodes('ENOTEMPTY', 'ENOTDIR'));
+              if (points === undefined || points.length === 0) throw thrown;
               return restoreCluster(site, open, 0, options, work);
             });
           });

@@ -6,7 +6,8 @@
 import { readFile } from 'node:fs/promises';
 import { systemClock, resultWithin } from '../../base/async/clock.js';
 import { describeProcess, processTitle } from '../../base/describe-process.js';
-import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, isErrno, OperatingError } from '../../base/errors.js';
+import { ignoreAbsent } from '../../base/expected-errors.js';
 import { nodeNotRunning } from '../../pool/config/cluster-settings.js';
 import type { Folders } from '../../pool/config/folders.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
@@ -16,6 +17,8 @@ import { SERVED_BACKUP } from '../../pool/process/launch.js';
 import type { Client } from '../operations.js';
 import { reachDaemon } from '../socket/control-client.js';
 
+/** With the last two, /proc hides another user's process, which has got the same pid. */
+const NO_SUCH_PROCESS: readonly string[] = ['ENOENT', 'ESRCH', 'EACCES', 'EPERM'];
 const EXIT_POLL_MS = 20;
 /** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
 const OWNER_LIMIT_MS = 10_000;
@@ -168,7 +171,7 @@ async function offlineStatus(folders: Folders, definition: PoolDefinition): Prom
  */
 export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinition): Promise<void> {
   if (lastMountpoint === null) return;
-  const isWaiting = await isWaitingMount(lastMountpoint, name).catch(orElse(false));
+  const isWaiting = await isWaitingMount(lastMountpoint, name).catch(ignoreAbsent);
   if (!isWaiting) return;
   throw new OperatingError('EBUSY', `pool "${name}" is mounted, and its daemon is being replaced`, {
     path: lastMountpoint,
@@ -209,8 +212,9 @@ async function ownerOf({ poolId, members, cluster }: PoolDefinition): Promise<nu
 }
 
 /** A mount point whose directory is gone is not mounted. */
-function isStale(mountpoint: string): Promise<boolean> {
-  return isStaleMount(mountpoint).catch(orElse(false));
+async function isStale(mountpoint: string): Promise<boolean> {
+  const isDead = await isStaleMount(mountpoint).catch(ignoreAbsent);
+  return isDead === true;
 }
 
 /**
@@ -235,7 +239,7 @@ export async function runs(pid: number): Promise<boolean> {
     // The state follows the process name, which may itself contain parentheses.
     return !/^ [ZX]/.test(stat.slice(stat.lastIndexOf(')') + 1));
   } catch (thrown) {
-    crashOnBug(thrown);
-    return false;
+    // A lack of descriptors or memory says nothing about the process, and the caller asks again.
+    return !NO_SUCH_PROCESS.includes(asOperatingError(thrown).code);
   }
 }

@@ -197,9 +197,10 @@ async function becomesUnused(directory: string): Promise<boolean> {
   const prefix = directory.replace(/\/?$/, '/');
   const endMs = systemClock.monotonicMs() + CLOSE_LIMIT_MS;
   while (systemClock.monotonicMs() < endMs) {
-    const descriptors = await readdir('/proc/self/fd').catch(orElse([]));
-    let isUsed = false;
-    for (const descriptor of descriptors) {
+    const descriptors = await readdir('/proc/self/fd').catch(ignoreFailure);
+    // A failed listing does not show that the files are closed.
+    let isUsed = descriptors === undefined;
+    for (const descriptor of descriptors ?? []) {
       const target = await readlink(`/proc/self/fd/${descriptor}`).catch(orElse(''));
       isUsed = `${target}/`.startsWith(prefix);
       if (isUsed) break;

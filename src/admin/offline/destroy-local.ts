@@ -4,7 +4,8 @@
  */
 import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
-import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { exists } from '../../base/owned-files.js';
 import { removeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
 import {
@@ -60,9 +61,7 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
 
 /** @param root may be a symbolic link, because it is a directory that the operator chose */
 async function removeBelow(root: string, layout: Layout): Promise<void> {
-  const opened = await openNativeDirectory(root).catch((error: unknown) => {
-    if (!isErrno(error, 'ENOENT')) throw error;
-  });
+  const opened = await openNativeDirectory(root).catch(ignoreCodes('ENOENT'));
   if (opened === undefined) return;
   try {
     await removeOwn(opened, await listOwn(opened, layout));

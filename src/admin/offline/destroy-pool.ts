@@ -7,6 +7,7 @@ import { readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { ignoreAbsent } from '../../base/expected-errors.js';
 import { findDestroyRecord, writeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
 import { poolPaths, type Folders } from '../../pool/config/folders.js';
 import {
@@ -233,7 +234,8 @@ async function survey(folders: Folders, definition: PoolDefinition): Promise<Des
 /** Finds the witnesses that Ostraka created in the state directory and that have since been removed from the pool. */
 async function formerWitnesses(folders: Folders, { name, poolId }: PoolDefinition, members: Members): Promise<Members> {
   const own = poolPaths(folders, name).witness;
-  const entries = await readdir(dirname(own)).catch(orElse([]));
+  const entries = await readdir(dirname(own)).catch(ignoreAbsent);
+  if (entries === undefined) return [];
   const paths = entries.map((entry) => join(dirname(own), entry));
   const ours = paths.filter(
     (path) => path === own || (path.startsWith(`${own}-`) && path.endsWith(`-${poolId.slice(0, 8)}`)),

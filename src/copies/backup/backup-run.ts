@@ -224,7 +224,9 @@ export class BackupRun {
     await this.#record([...earlier, { name, id: snapshot.id, owned }]);
     if (cluster !== undefined) {
       const revisionAfter = await cluster.mapRevision().catch(ignoreFailure);
-      this.#mapMark = `${revision}-${revisionAfter}`;
+      // Equal marks promise that no key has moved, so two partitions that cannot read the map must not agree.
+      const isKnown = revision !== undefined && revisionAfter !== undefined;
+      this.#mapMark = isKnown ? `${revision}-${revisionAfter}` : `unknown-${cluster.partition}`;
     }
     return snapshot;
   }

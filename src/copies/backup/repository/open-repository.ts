@@ -1,5 +1,6 @@
 /** Creates and opens repositories. This is the daemon's half of the work; keys.ts is the command's. */
 import { ignoreFailure, isErrno } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import type { KeySlot, SlotKey } from '../../../base/crypto/key-slot-format.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import { DirectoryClient } from '../../../data/disk/directory-client.js';
@@ -93,10 +94,10 @@ export async function findRepository(
   try {
     return { header: await readRepositoryHeader(options), address: options.address };
   } catch (thrown) {
+    if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
     const address = partAddress(options.address, 0);
-    const header = isErrno(thrown, 'ENOTEMPTY')
-      ? await readRepositoryHeader({ ...options, address }).catch(ignoreFailure)
-      : undefined;
+    const ignoreNoRepository = ignoreCodes('ENOENT', 'ENOTDIR', 'ENXIO', 'ENOTEMPTY');
+    const header = await readRepositoryHeader({ ...options, address }).catch(ignoreNoRepository);
     if (header === undefined) throw thrown;
     return { header, address };
   }

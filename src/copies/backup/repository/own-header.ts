@@ -5,6 +5,7 @@ import { KEY_SLOTS_MAX, type KeySlot, type SlotKey } from '../../../base/crypto/
 import { wrapSlot } from '../../../base/crypto/key-slots.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { ignoreFailure } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { RepositoryHeader, RepositoryKey } from './api.js';
 import {
@@ -92,7 +93,8 @@ export async function changeKey(
   const { objects, sealer } = store;
   const old = await headerFor(store, key, false);
   await finishKeyChange(store, key, old);
-  const present = await readHeader(objects).catch(ignoreFailure);
+  // A header that is damaged or missing is about to be written again.
+  const present = await readHeader(objects).catch(ignoreCodes('EBADMSG', 'ENOTEMPTY'));
   if (present !== undefined && present.slots.length >= KEY_SLOTS_MAX) {
     throw objects.failure(
       'E2BIG',
