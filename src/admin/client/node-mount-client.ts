@@ -1,6 +1,6 @@
 /** Reaches the process that serves a partition's mount on this node (node/node-mount.ts). */
 import { systemClock } from '../../base/async/clock.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { partitionName } from '../../pool/config/partition-name.js';
 import { serviceSocket } from '../../pool/config/cluster-settings.js';
 import type { Folders } from '../../pool/config/folders.js';
@@ -28,14 +28,20 @@ export async function nodeMountpoint(
   verb: 'status' | 'writers',
 ): Promise<string | null> {
   const client = await reachNodeMount(folders, pool);
-  const cancelTimeout = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client?.close());
+  if (client === undefined) return null;
+  const asked = askMountpoint(client, verb);
+  return verb === 'status' ? asked.catch(orElse(null)) : asked;
+}
+
+/** Closes the client afterwards. */
+async function askMountpoint(client: ControlClient, verb: 'status' | 'writers'): Promise<string | null> {
+  const cancelTimeout = systemClock.after(verb === 'status' ? STATUS_MS : WRITE_BACK_MS, () => client.close());
   try {
-    const asked = client?.request({ verb });
-    const answer = await (verb === 'status' ? asked?.catch(ignoreFailure) : asked);
-    return answer?.mountpoint ?? null;
+    const answer = await client.request({ verb });
+    return answer.mountpoint ?? null;
   } finally {
     cancelTimeout();
-    client?.close();
+    client.close();
   }
 }
 
@@ -44,11 +50,13 @@ export async function refuseNodeMounts(folders: Folders, cluster: string): Promi
   const defined = await definedPools(folders);
   for (let partition = 0; defined.includes(partitionName(cluster, partition)); partition++) {
     const pool = partitionName(cluster, partition);
-    const mountpoint = await nodeMountpoint(folders, pool, 'status');
-    if (mountpoint !== null) {
-      throw new OperatingError('EBUSY', `pool "${pool}" is mounted at ${mountpoint}`, {
-        hint: `Run "ostraka unmount ${pool}" first.`,
-      });
-    }
+    const client = await reachNodeMount(folders, pool);
+    if (client === undefined) continue;
+    const mountpoint = await askMountpoint(client, 'status').catch(ignoreFailure);
+    if (mountpoint === null) continue;
+    const where = mountpoint === undefined ? 'by a process that does not answer' : `at ${mountpoint}`;
+    throw new OperatingError('EBUSY', `pool "${pool}" is mounted ${where}`, {
+      hint: `Run "ostraka unmount ${pool}" first.`,
+    });
   }
 }

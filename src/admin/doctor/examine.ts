@@ -105,7 +105,7 @@ function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
 }
 
 function rebuild({
-  status: { pool, code, classes },
+  status: { pool, code, classes, cluster },
   rebuildAfterSeconds,
   rebuildObstacles,
 }: Evidence): Verdict | undefined {
@@ -128,6 +128,7 @@ function rebuild({
     const message =
       `${which} could not be rebuilt on the others, ${risk}: ${first.text}. ` +
       'Dismiss this if you keep a spare disk at hand.';
+    if (cluster !== undefined) return open(cause, `${message} Otherwise add a host or a store.`);
     return open(cause, message, `disk add ${pool} DIR`, 'disks');
   }
 

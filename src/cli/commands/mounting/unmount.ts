@@ -10,7 +10,7 @@ import {
 } from '../../../admin/client/pool-status.js';
 import { ControlClient, reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { OperatingError, orElse, ignoreFailure, refuse } from '../../../base/errors.js';
+import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
@@ -25,6 +25,7 @@ import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
 import { closing, withDaemon } from '../../shared/with-pool.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
 
 /** The interval between progress notes. Most unmounts end before the first one. */
 const PROGRESS_INTERVAL_MS = 2000;
@@ -144,8 +145,8 @@ async function unmountOnNode(
   if (client === undefined) {
     for (const { type, source, mountpoint } of await mountTable()) {
       if (type !== MOUNT_TYPE || source !== pool) continue;
-      const removedMounts = await cleanStaleMount(mountpoint).catch(orElse(0));
-      if (removedMounts === 0) continue;
+      const removedMounts = await cleanStaleMount(mountpoint).catch(ignoreAbsent);
+      if (removedMounts === undefined || removedMounts === 0) continue;
       output.line(`The daemon of the mount of pool "${pool}" had died. Its stale mount at ${mountpoint} was removed.`);
       output.result({ ...result, mountpoint, daemon_died: true, durable: false });
       return;
