@@ -8,6 +8,8 @@ import { hasShape } from '../support/manual/shape.js';
 t.test('values, spacing and skipped text may differ', async (t) => {
   for (const [printed, shown] of [
     ['Freed 0 B in 3 s.', 'Freed 17.4 GiB in 2 min 5 s.'],
+    ['counted just now', 'counted 2 min ago'],
+    ['key 9554-abcd-bc32-65da', 'key 0b2d-f08e-40b2-a43e'],
     ['1 file, 1 entry', '1,200 files, 7 entries'],
     ['id  abcdefab  online', 'id 0c11f2e9 online'],
     ['at 2026-12-31 14:00:00 UTC', 'at 2031-05-17 09:30:12 UTC'],

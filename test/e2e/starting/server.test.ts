@@ -1,15 +1,13 @@
 /** Tests `ostraka server`: what survives the loss of its machine, and what must never make a new pool. */
-import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { expandDirectories } from '../../../src/cli/commands/starting/server-pool.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { SECRET, startWebhook } from '../../admin/monitoring/alerts/rig.js';
-import { adapted } from '../../support/code-blocks.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
-import { readSource } from '../../support/sources.js';
 import { ROOT, signIn, TestServer } from './rig.js';
 
 for (const count of [1, 3]) {
@@ -51,35 +49,6 @@ for (const count of [1, 3]) {
     for (const disk of moved) t.same(await readdir(disk), []);
   });
 }
-
-t.test("the guides' commands work as they are printed", async (t) => {
-  const server = await TestServer.create(t, { disks: 3 });
-  const [, second = ''] = server.place.disks;
-  const linesOf = async (page: string): Promise<string[]> =>
-    [...(await readSource(page)).text.matchAll(/^```sh\n([^]*?)^```/gm)].flatMap(([, code = '']) =>
-      code.trim().split('\n'),
-    );
-  const [variables = '', start = '', ...rest] = [
-    ...(await linesOf('docs/start/server.md')),
-    ...(await linesOf('docs/guides/doctor.md')),
-  ];
-  const wordsOf = (line: string): string[] =>
-    adapted(line, { '/mnt/{a,b,c}': server.place.disks.join(' '), '/mnt/b': second, photos: 'main' })
-      .split(' ')
-      .slice(1);
-  await server.start(
-    wordsOf(start).slice(1),
-    Object.fromEntries(wordsOf(variables).map((word) => word.split('=') as [string, string])),
-  );
-  for (const words of rest.map(wordsOf)) {
-    if (words[0] === 'disk') {
-      for (const name of await readdir(second)) await rm(join(second, name), { recursive: true, force: true });
-    }
-    const { code, stderr } = await server.ostraka(words);
-    t.equal(code, words.join(' ') === 'doctor main' ? 7 : 0, `${words.join(' ')} ${stderr}`);
-  }
-  t.match(await server.json('status', 'main'), { health: 'good' });
-});
 
 t.test('new credentials replace the old ones, in S3 and in the console', async (t) => {
   const server = await TestServer.create(t, { disks: 1 });

@@ -12,6 +12,7 @@ import { must } from '../../../src/base/assert.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksMailServer, startMailServer } from '../../admin/monitoring/alerts/mail-server.js';
 import { SECRET, startWebhook } from '../../admin/monitoring/alerts/rig.js';
+import { parseExamples } from '../../support/manual/examples.js';
 import { lacking } from '../../support/place.js';
 import { mainProgram, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -29,11 +30,10 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
   const pool = await TestPool.create(t, { name: 'nas', disks: 3, raw: true, loopBytes: 256 * 1024 ** 2 });
   const mail = await startMailServer(t, { account: ['me', 'right password'] });
   const at = (name: string): string => join(pool.root, name);
-  const guide = must(
-    /^```sh\n([^]*?)\n```/m.exec((await readSource('docs/start/setup.md')).text)?.[1],
-    'the guide has a command',
-  );
-  const line = guide
+  const page = await readSource('docs/start/setup.md');
+  const example = must(parseExamples(page.text)[0], 'the guide has a command');
+  const line = example.command
+    .replace('--dry-run', '--yes')
     .replace('ostraka', `"${process.execPath}" "${mainProgram}"`)
     .replace('/mnt/{a,b,c}', pool.disks.join(' '))
     .replace('/srv/nas', pool.mountpoint)

@@ -2,11 +2,12 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { must } from '../../../src/base/assert.js';
 import type { CopiesReport } from '../../../src/copies/backup/backup-report.js';
 import { BUCKET, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
-import { shell } from '../../support/place.js';
+import { Guide } from '../../support/manual/guide.js';
+import { Machine } from '../../support/manual/machine.js';
+import { untilBackedUp } from '../../support/manual/scheduled-backup.js';
 import { TestPool } from '../../support/pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { readSource } from '../../support/sources.js';
@@ -16,11 +17,6 @@ t.test(
   'the guide leads from a first backup to a restore on a new machine',
   { skip: lacksSshd || lacksS3Program('minio') },
   async (t) => {
-    const copying = await readSource('docs/guides/backups.md');
-    const restoring = await readSource('docs/guides/restore.md');
-    const text = copying.text.replace('## To another pool', () => restoring.text);
-    const blocks = [...text.matchAll(/^```sh\n# On (.*)\n([^]*?)^```/gm)];
-    t.equal(blocks.length, text.match(/^```sh/gm)?.length, 'each block names its machine');
     const store = await TestStore.create(t, { kind: 'minio' });
     const nas = await TestPool.create(t, { name: 'photos' });
     const vault = await TestPool.create(t, { name: 'tank', disks: 3, encrypt: true });
@@ -36,29 +32,32 @@ t.test(
     await nas.ostraka(['key', 'create', 'photos', 'alice']);
     const original = await digests(nas.mountpoint);
 
-    const replacements = Object.entries({
-      'https://s3.example.com': store.endpoint,
-      's3://backups/': `s3://${BUCKET}/`,
-      YOUR_KEY: store.credentials.accessKeyId,
-      YOUR_SECRET: store.credentials.secretAccessKey,
-      '/root/backup.key': join(store.folder, 'backup.key'),
-      '/mnt/a /mnt/b /mnt/c': fresh.disks.join(' '),
-      '/srv/photos': fresh.mountpoint,
-      '/srv/tank': vault.mountpoint,
-    });
-    const machines: Record<string, TestPool> = { nas, vault, 'a new machine': fresh };
-    let printed = '';
-    for (const [, name = '', commands = ''] of blocks) {
-      const { env } = must(machines[name], name);
-      const script = replacements.reduce((all, [from, to]) => all.replaceAll(from, to), commands);
-      const path = `${join(vaultSshd.folder, 'server')}:${env.PATH ?? ''}`;
-      const { stdout, stderr } = await shell(`set -o pipefail\n${script}`, [], {
-        env: { ...env, NODE_OPTIONS: '', PATH: path },
-        limitMs: 300_000,
+    const machines = {
+      nas: await Machine.of(t, nas),
+      vault: await Machine.of(t, vault),
+      new: await Machine.of(t, fresh),
+    };
+    for (const machine of Object.values(machines)) {
+      machine.replace({
+        'https://s3.example.com': store.endpoint,
+        's3://backups/': `s3://${BUCKET}/`,
+        YOUR_KEY: store.credentials.accessKeyId,
+        YOUR_SECRET: store.credentials.secretAccessKey,
+        '/root/backup.key': join(store.folder, 'backup.key'),
       });
-      t.comment(stdout + stderr);
-      printed += stdout + stderr;
     }
+    const copying = await Guide.open(t, 'docs/guides/backups.md', machines);
+    await copying.run('backup add photos cloud');
+    await untilBackedUp(nas, 'cloud');
+    await copying.runUntil('backup add photos vault');
+
+    const restoring = await Guide.open(t, 'docs/guides/restore.md', machines);
+    await restoring.finish();
+
+    await copying.run('backup add photos vault');
+    await untilBackedUp(nas, 'vault');
+    await copying.finish();
+    const printed = copying.printed + restoring.printed;
 
     t.same(await digests(fresh.mountpoint), original, 'the new machine has the files');
     t.match((await fresh.ostraka(['user', 'list', 'photos'])).stdout, /alice/, 'and the accounts');
@@ -72,12 +71,16 @@ t.test(
       'only changes were sent back',
     );
 
+    const { text } = await readSource('docs/guides/backups.md');
     const [, forced = ''] = /^restrict,command="(.*)"/m.exec(text) ?? [];
     await vaultSshd.authorise(forced);
     await writeFile(nas.at('later'), 'later');
     t.match(await nas.json(['backup', 'run', 'photos', 'vault']), { is_full: false }, 'the forced command takes a run');
     t.same(await digests(vault.at('photos')), await digests(nas.mountpoint));
-    t.match(await nas.json(['backup', 'check', 'photos', 'vault']), { points: 1, problems: { length: 0 } });
+    // The number of points depends on whether an hour has begun during the test.
+    const { points } = (await nas.json(['backup', 'list', 'photos', 'vault'])) as { points: unknown[] };
+    const checked = await nas.json(['backup', 'check', 'photos', 'vault']);
+    t.match(checked, { points: points.length, problems: { length: 0 } });
     t.match(await nas.ostraka(['backup', 'run', 'photos', 'vault', '--force'], { mayFail: true }), {
       code: 6,
       stderr: /forced command/,

@@ -1,31 +1,33 @@
-/** Runs the commands with which docs/guides/encryption.md moves a pool into an encrypted one. */
-import { mkdir, readFile, unlink, writeFile } from 'node:fs/promises';
+/** Runs docs/guides/encryption.md, which ends by moving a pool into an encrypted one. */
+import { readFile, unlink } from 'node:fs/promises';
 import t from 'tap';
-import { must } from '../../../src/base/assert.js';
-import { shell } from '../../support/place.js';
-import { TestPool } from '../../support/pool.js';
-import { readSource } from '../../support/sources.js';
+import { Guide } from '../../support/manual/guide.js';
+import { Machine } from '../../support/manual/machine.js';
+
+/** Stands for what the reader types on the terminal. */
+const PASSPHRASE = '--key-file - </root/passphrase';
 
 t.test('the move keeps versions, locks and users', async (t) => {
-  const { text } = await readSource('docs/guides/encryption.md');
-  const commands = must(/^## Moving a pool[^]*?^```sh\n([^]*?)\n```/m.exec(text)?.[1], 'the section has commands');
-  const plain = await TestPool.create(t, { name: 'photos', disks: 3 });
-  const encrypted = await TestPool.create(t, { name: 'private', disks: 3, encrypt: true });
-  await Promise.all([plain.mount(), encrypted.mount(), mkdir(plain.scratch('usb'), { recursive: true })]);
-  await plain.ostraka(['key', 'create', 'photos', 'alice']);
-  await plain.ostraka(['bucket', 'create', 'photos', 'docs', '--versioning']);
-  for (const content of ['old', 'new']) await writeFile(plain.at('docs/plan'), content);
-  await writeFile(plain.at('deed'), 'locked');
-  await plain.ostraka(['lock', plain.at('deed'), '--legal-hold', 'on']);
+  const machine = await Machine.withDisks(t, 'private', ['a', 'b', 'c', 'x', 'y', 'z', 'usb']);
+  const encrypted = machine.pool;
+  await machine.shell(`
+    (umask 077; for name in passphrase new-passphrase wrong.key; do echo "the words of $name" >$name; done)
+    mkdir /srv/photos
+    ostraka init photos --disk /mnt/{a,b,c}
+    ostraka mount photos /srv/photos
+    ostraka key create photos alice
+    ostraka bucket create photos docs --versioning
+    for content in old new; do echo -n $content | dd of=/srv/photos/docs/plan; done
+    head -c 8M /dev/urandom >/srv/photos/deed
+    ostraka lock /srv/photos/deed --legal-hold on`);
 
-  const script = commands
-    .replaceAll('/root/move.key', plain.scratch('move.key'))
-    .replaceAll('/mnt/usb', plain.scratch('usb'));
-  for (const line of script.split('\n')) {
-    const [program, ...words] = line.replace(/ +#.*/, '').split(' ');
-    if (program === 'ostraka') await (words.includes('private') ? encrypted : plain).ostraka(words);
-    else await shell(line, []);
+  const guide = await Guide.open(t, 'docs/guides/encryption.md', machine);
+  for (const command of ['ostraka init', 'ostraka mount', 'add-key']) {
+    await guide.run(command, { append: PASSPHRASE });
   }
+  await guide.run('change-passphrase', { append: `${PASSPHRASE} --new-key-file /root/new-passphrase` });
+  await guide.run('wrong.key', { exitCode: 6 });
+  await guide.finish();
 
   t.equal(await readFile(encrypted.at('docs/plan'), 'utf8'), 'new');
   t.match(await encrypted.json(['versions', encrypted.at('docs/plan')]), { versions: { length: 2 } });

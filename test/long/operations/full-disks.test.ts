@@ -5,11 +5,14 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
+import { codeBlocks } from '../../support/code-blocks.js';
+import { Guide } from '../../support/manual/guide.js';
+import { Machine } from '../../support/manual/machine.js';
 import { shell } from '../../support/place.js';
-import { mainProgram, TestPool } from '../../support/pool.js';
-import { readSource } from '../../support/sources.js';
+import { TestPool } from '../../support/pool.js';
 import { digests, randomFile } from '../../support/tree.js';
 
+const PAGE = 'docs/guides/full-disks.md';
 const TERABYTE = 200 * MiB;
 /** The size of each disk, and how much it holds. */
 const DISKS = Object.entries({ a: [3, 2.5], b: [4, 3.3], c: [5, 4.2], new: [6, 0] } as const);
@@ -28,22 +31,20 @@ t.test('three full disks and an empty one become a pool with parity', { timeout:
     }
     for (const [path, digest] of await digests(disk)) original.set(`${name}/${path}`, digest);
   }
-  const survived: unknown[] = [];
-  let printed = '';
-  for (const [, commands = ''] of (await readSource('docs/guides/full-disks.md')).text.matchAll(
-    /^```sh\n([^]*?)^```/gm,
-  )) {
-    const script = commands.replaceAll('/mnt/', `${pool.root}/`).replaceAll('/srv/media', pool.mountpoint);
-    const command = `ostraka() { '${process.execPath}' '${mainProgram}' "$@"; }`;
-    ({ stdout: printed } = await shell(`${command}\n${script}`, [], {
-      env: { ...pool.env, NODE_OPTIONS: '' },
-      limitMs: 600_000,
-    }));
-    t.comment(printed);
-    survived.push((await pool.status()).disks_may_fail);
-  }
-  t.same(survived, [0, 0, 1]);
-  t.match(printed, 'now survives the loss of any 1 disk.\n');
+  const machine = await Machine.of(t, pool);
+  machine.replace({ '/mnt/': `${pool.root}/`, '/mnt/new': pool.disks[3] ?? '' });
+  const guide = await Guide.open(t, PAGE, machine);
+  await guide.runUntil('disk list');
+  t.has(await pool.status(), { disks_may_fail: 0 });
+
+  const [moveDisks = ''] = await codeBlocks(PAGE, '2. Move each disk', 'sh');
+  await machine.shell(moveDisks);
+  await guide.run('disk list', { eventually: true });
+  t.has(await pool.status(), { disks_may_fail: 0 });
+
+  await guide.finish();
+  t.has(await pool.status(), { disks_may_fail: 1 });
+  t.match(guide.printed, 'now survives the loss of any 1 disk.\n');
   await pool.unmount();
   for (const [at, [name]] of DISKS.entries()) {
     await pool.unmountDisk(at);

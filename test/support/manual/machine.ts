@@ -1,4 +1,4 @@
-/** Provides the machine on which a reader types the manual's commands: a shell, with a test's paths for the manual's. */
+/** Provides the shell in which a reader types the manual's commands, with a test's paths for the manual's. */
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MiB } from '../../../src/base/limits.js';
@@ -52,13 +52,18 @@ export class Machine {
   static async withDisks(t: Teardown, name: string, disks: readonly string[], diskBytes = 512 * MiB): Promise<Machine> {
     const pool = await TestPool.create(t, { name, disks: 0, raw: true });
     const machine = await Machine.of(t, pool);
-    for (const [at, disk] of disks.entries()) {
-      const directory = machine.real(`/mnt/${disk}`);
-      await mkdir(directory);
-      pool.disks.push(directory);
-      await pool.attach(at, diskBytes);
+    for (const disk of disks) {
+      await machine.addDisk(disk, diskBytes);
     }
     return machine;
+  }
+
+  /** Mounts an empty loop disk at /mnt/NAME. */
+  async addDisk(name: string, bytes: number): Promise<void> {
+    const directory = this.real(`/mnt/${name}`);
+    await mkdir(directory);
+    this.pool.disks.push(directory);
+    await this.pool.attach(this.pool.disks.length - 1, bytes);
   }
 
   /** Maps more of the manual's texts, such as addresses and keys, to the test's. Output is mapped back. */

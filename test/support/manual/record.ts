@@ -22,7 +22,8 @@ function narrowTable(table: string): string {
 /** Wraps a long line, but not between a number and its unit. */
 function wrap(line: string): string[] {
   const head = /^.{40,99}\D(?= )/.exec(line)?.[0];
-  if (line.length <= LINE_LENGTH_MAX || head === undefined) {
+  const isTableRow = /\S {2}.*\S {2}/.test(line);
+  if (line.length <= LINE_LENGTH_MAX || isTableRow || head === undefined) {
     return [line];
   }
   return [head, ...wrap(line.slice(head.length + 1))];

@@ -11,10 +11,13 @@ const VALUES: readonly RegExp[] = [
   /\b[A-Z\d]{4,}(?:-[A-Z\d]{2,}){3,}\b/g,
   /\b[a-f\d]{6,}(?:-[a-f\d]{4,})*\b/g,
   /\b(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? +(?:\d+ )?)?(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) +\d+/g,
+  // A key's fingerprint has four groups.
+  /\b[a-f\d]{4}(?:-[a-f\d]{4}){3}\b/g,
   // A duration has one part or two.
   /\b\d+ (?:d \d+ h|h \d+ min|min \d+ s)\b/g,
   new RegExp(`\\b\\d[\\d.,]* ${UNIT}(?!\\w)`, 'g'),
   /\w*\d\w*/g,
+  /just now|# ago/g,
   // The parts of a decimal, a date or an address are one value.
   /#(?:[.,:-]#)+/g,
 ];
