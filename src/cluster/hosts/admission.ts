@@ -46,24 +46,17 @@ const tokenOf = (authorityKey: string, expires: number): Buffer =>
 
 /** @param expires in seconds since 1970 */
 export async function invite({ cluster, host, port, files }: Host, expires: number): Promise<string> {
-  const token = tokenOf(await readFile(files.authorityKey, 'utf8'), expires).toString('hex');
-  const invitation: Invitation = {
-    cluster,
-    host,
-    port,
-    authority: await readFile(files.authority, 'utf8'),
-    expires,
-    token,
-  };
+  const authorityKey = await readFile(files.authorityKey, 'utf8');
+  const token = tokenOf(authorityKey, expires).toString('hex');
+  const authority = await readFile(files.authority, 'utf8');
+  const invitation: Invitation = { cluster, host, port, authority, expires, token };
   return PREFIX + Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
 /** @throws OperatingError EINVAL */
 export function parseInvitation(text: string, cluster: string): Invitation {
-  const parsed = v.safeParse(
-    json(invitationSchema),
-    text.startsWith(PREFIX) && Buffer.from(text.slice(PREFIX.length), 'base64url').toString(),
-  );
+  const encoded = text.startsWith(PREFIX) ? text.slice(PREFIX.length) : '';
+  const parsed = v.safeParse(json(invitationSchema), Buffer.from(encoded, 'base64url').toString());
   if (!parsed.success) {
     refuse('EINVAL', 'the invitation is wrong: this is none, or only a part of one', inviteHint(cluster));
   }
@@ -92,40 +85,46 @@ export async function checkPorts(
       'Every host must resolve the names of all others.',
     );
   }
-  const closed = services.filter(
-    (service, at) => codes[at] !== undefined && (codes[at] !== 'ECONNREFUSED' || listening.includes(service)),
-  );
+
+  const closed = services.filter((service, at) => {
+    const failure = codes[at];
+    return failure === 'ECONNREFUSED' ? listening.includes(service) : failure !== undefined;
+  });
   if (closed.length === 0) return;
   const ports = closed.map((service) => portOf(target, service)).join(', ');
+  const subject = closed.length === 1 ? `port ${ports} of ${target.host} is` : `ports ${ports} of ${target.host} are`;
+  const lastPort = portOf(target, 'etcdPeers');
   refuse(
     'ENOTCONN',
-    `${closed.length === 1 ? `port ${ports} of ${target.host} is` : `ports ${ports} of ${target.host} are`} closed to ${from}`,
-    `Check that the host runs, and open the TCP ports ${target.port} to ${portOf(target, 'etcdPeers')} between all hosts.`,
+    `${subject} closed to ${from}`,
+    `Check that the host runs, and open the TCP ports ${target.port} to ${lastPort} between all hosts.`,
   );
 }
 
+function isSignedBy(authorityKey: string, { expires, token }: Pick<Invitation, 'expires' | 'token'>): boolean {
+  return timingSafeEqual(tokenOf(authorityKey, expires), Buffer.from(token, 'hex'));
+}
+
 async function admit({ cluster, name, files }: Host, request: IncomingMessage): Promise<Grant> {
-  const parsed = v.safeParse(json(requestSchema), (await readBody(request, ADMISSION_BYTES_MAX)).toString());
+  const body = await readBody(request, ADMISSION_BYTES_MAX);
+  const parsed = v.safeParse(json(requestSchema), body.toString());
   const authorityKey = await readFile(files.authorityKey, 'utf8');
-  if (
-    !parsed.success ||
-    !timingSafeEqual(tokenOf(authorityKey, parsed.output.expires), Buffer.from(parsed.output.token, 'hex'))
-  ) {
+  if (!parsed.success || !isSignedBy(authorityKey, parsed.output)) {
     refuse('EACCES', `the invitation is wrong: cluster "${cluster}" has not issued it`, inviteHint(cluster));
   }
+
   const { expires, now } = parsed.output;
   const { seconds } = systemClock.now();
   if (seconds > expires) {
     refuse('EACCES', `the invitation expired at ${formatMoment(expires * 1000)}`, inviteHint(cluster));
   }
+
   const skew = Math.abs(now - seconds);
   if (skew > SKEW_SECONDS_MAX) {
-    refuse(
-      'EINVAL',
-      `the new host's clock is ${formatDuration(skew)} ${now > seconds ? 'ahead of' : 'behind'} that of "${name}"`,
-      CLOCK_HINT,
-    );
+    const direction = now > seconds ? 'ahead of' : 'behind';
+    refuse('EINVAL', `the new host's clock is ${formatDuration(skew)} ${direction} that of "${name}"`, CLOCK_HINT);
   }
+
   await checkPorts(parsed.output, `host "${name}"`, SERVICES);
   return { authorityKey, members: await readFile(files.members, 'utf8') };
 }
@@ -146,14 +145,35 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
       (thrown: unknown) => {
         const { code, message, hint } = asOperatingError(thrown);
         log('warn', `a request to join from ${from} was refused: ${message}`);
-        response
-          .writeHead(403)
-          .end(JSON.stringify({ code: code === 'EACCES' || code === 'ENOTCONN' ? code : 'EINVAL', message, hint }));
+        const sentCode = code === 'EACCES' || code === 'ENOTCONN' ? code : 'EINVAL';
+        response.writeHead(403).end(JSON.stringify({ code: sentCode, message, hint }));
       },
     );
   });
+
   await once(server.listen(portOf(host, 'admission'), host.bind), 'listening');
   return server.on('error', ignoreFailure);
+}
+
+/** `HttpClient` reports every failure of TLS as EPROTO, and keeps OpenSSL's code only in the message. */
+function isOutsideValidity(message: string): boolean {
+  return /CERT_NOT_YET_VALID|CERT_HAS_EXPIRED/.test(message);
+}
+
+/** Tells the operator why the request to join has got no answer. */
+function refuseUnanswered(invitation: Invitation, { code, message }: OperatingError): never {
+  const { cluster } = invitation;
+  if (isOutsideValidity(message)) {
+    refuse('EINVAL', `this machine's clock is more than a day away from that of ${invitation.host}`, CLOCK_HINT);
+  }
+  if (code === 'EPROTO') {
+    refuse(
+      'EACCES',
+      `the invitation is wrong: ${invitation.host} is no host of the cluster that has issued it`,
+      inviteHint(cluster),
+    );
+  }
+  return refuse('ENOTCONN', `${invitation.host} has not answered the request to join: ${message}`);
 }
 
 /**
@@ -161,28 +181,22 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
  * its ports.
  */
 export async function requestAdmission(invitation: Invitation, { host, port }: Place): Promise<Grant> {
-  const { cluster, authority, expires, token } = invitation;
+  const { authority, expires, token } = invitation;
   await checkPorts(invitation, 'this machine', ['admission'], ['admission']);
+
   const client = new HttpClient(new URL(urlOf(invitation, 'admission')), { ca: authority });
   const body = JSON.stringify({ host, port, expires, token, now: systemClock.now().seconds });
-  const text = await client
-    .send({ method: 'POST', body, limitMs: 6 * PORT_MS })
-    .then(async (answer) => (await readBody(answer, ADMISSION_BYTES_MAX)).toString())
-    .catch((thrown: unknown) => {
-      const { code, message } = asOperatingError(thrown);
-      if (/CERT_NOT_YET_VALID|CERT_HAS_EXPIRED/.test(message)) {
-        refuse('EINVAL', `this machine's clock is more than a day away from that of ${invitation.host}`, CLOCK_HINT);
-      }
-      if (code === 'EPROTO') {
-        refuse(
-          'EACCES',
-          `the invitation is wrong: ${invitation.host} is no host of the cluster that has issued it`,
-          inviteHint(cluster),
-        );
-      }
-      return refuse('ENOTCONN', `${invitation.host} has not answered the request to join: ${message}`);
-    })
-    .finally(() => client.close());
+  let text: string;
+  try {
+    const response = await client.send({ method: 'POST', body, limitMs: 6 * PORT_MS });
+    const content = await readBody(response, ADMISSION_BYTES_MAX);
+    text = content.toString();
+  } catch (thrown) {
+    refuseUnanswered(invitation, asOperatingError(thrown));
+  } finally {
+    client.close();
+  }
+
   const answer = v.safeParse(json(v.union([grantSchema, refusalSchema])), text);
   if (!answer.success) refuse('ENOTCONN', `${invitation.host} has given an answer that this release does not know`);
   if ('code' in answer.output) throw new OperatingError(answer.output.code, answer.output.message, answer.output);

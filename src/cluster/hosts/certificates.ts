@@ -38,6 +38,7 @@ authorityKeyIdentifier = keyid
 subjectAltName = ${alternativeName(host)}
 `;
 
+/** Formats a time as YYYYMMDDHHMMSSZ. */
 const timeOf = (ms: number): string => new Date(ms).toISOString().replace(/[-:T]|\.\d+/g, '');
 /** openssl wants whole bytes without leading zeros, which an id may have. */
 const serialOf = (id: string): string => `01${id.toUpperCase()}`;
@@ -51,9 +52,11 @@ async function produce(
 ): Promise<void> {
   const cwd = await mkdtemp(join(files.folder, 'signing-'));
   try {
-    for (const [name, text] of Object.entries({ index: '', config: configuration('localhost'), ...inputs })) {
+    const contents = { index: '', config: configuration('localhost'), ...inputs };
+    for (const [name, text] of Object.entries(contents)) {
       await writeFile(join(cwd, name), text);
     }
+
     await work(async (...words) => {
       await promisify(execFile)('openssl', words, { cwd }).catch((thrown: unknown) => {
         const { code, message } = asOperatingError(thrown);
@@ -63,7 +66,9 @@ async function produce(
         refuse('EIO', `a certificate could not be made: ${message.replace(/\s+/g, ' ')}`);
       });
     });
-    await writeFile(`${path}.new`, await readFile(join(cwd, 'out')), { mode: 0o600, flush: true });
+
+    const output = await readFile(join(cwd, 'out'));
+    await writeFile(`${path}.new`, output, { mode: 0o600, flush: true });
     await renameDurably(`${path}.new`, path);
   } finally {
     await rm(cwd, { recursive: true, force: true });
@@ -76,12 +81,43 @@ async function ensureKey(path: string): Promise<void> {
   await replacePrivateFile(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
 
+/** What differs between the certificate of a host and that of the authority. */
+interface Profile {
+  readonly path: string;
+  /** The path of the private key. */
+  readonly key: string;
+  readonly name: string;
+  readonly serial: string;
+  readonly lifeMs: number;
+  /** The options of `openssl ca` that choose the issuer. */
+  readonly issuer: readonly string[];
+}
+
+function hostProfile({ files, name, id }: Host): Profile {
+  return {
+    path: files.cert,
+    key: files.key,
+    name,
+    serial: serialOf(id),
+    lifeMs: CERTIFICATE_MS,
+    issuer: ['-cert', files.authority],
+  };
+}
+
+function authorityProfile({ files, id }: Host): Profile {
+  return {
+    path: files.authority,
+    key: files.authorityKey,
+    name: `Ostraka ${id}`,
+    serial: '01',
+    lifeMs: AUTHORITY_MS,
+    issuer: ['-selfsign'],
+  };
+}
+
 async function certify(host: Host, kind: 'authority' | 'host', nowMs: number): Promise<void> {
   const { files } = host;
-  const [path, key, name, serial, lifeMs, issuer] =
-    kind === 'host'
-      ? [files.cert, files.key, host.name, serialOf(host.id), CERTIFICATE_MS, ['-cert', files.authority]]
-      : [files.authority, files.authorityKey, `Ostraka ${host.id}`, '01', AUTHORITY_MS, ['-selfsign']];
+  const { path, key, name, serial, lifeMs, issuer } = kind === 'host' ? hostProfile(host) : authorityProfile(host);
   await ensureKey(key);
   await produce(host, path, { config: configuration(host.host), serial: `${serial}\n` }, async (openssl) => {
     await openssl('req', '-config', 'config', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', 'request');
@@ -103,9 +139,12 @@ export async function ensureCertificate(host: Host, nowMs: number): Promise<bool
   const present = await readFile(host.files.cert)
     .then((pem) => new X509Certificate(pem))
     .catch(ignoreFailure);
-  const isCurrent =
-    present && Date.parse(present.validFrom) <= nowMs && Date.parse(present.validTo) - nowMs > CERTIFICATE_MS / 2;
-  if (isCurrent === true) return false;
+  if (present !== undefined) {
+    const hasBegun = Date.parse(present.validFrom) <= nowMs;
+    const leftMs = Date.parse(present.validTo) - nowMs;
+    if (hasBegun && leftMs > CERTIFICATE_MS / 2) return false;
+  }
+
   await certify(host, 'host', nowMs);
   return true;
 }
@@ -113,9 +152,9 @@ export async function ensureCertificate(host: Host, nowMs: number): Promise<bool
 /** Writes the list that etcd consults at each new connection. It is in DER, which every release of etcd reads. */
 export function revokeHosts(signer: Signer, ids: readonly string[], nowMs: number): Promise<void> {
   const { files } = signer;
-  const index = ids
-    .map((id) => `R\t99991231235959Z\t${timeOf(nowMs).slice(2)}\t${serialOf(id)}\tunknown\t/CN=${id}\n`)
-    .join('');
+  // A line of openssl's database has the state, expiry, revocation (with a two-digit year), serial, file and subject.
+  const revokedAt = timeOf(nowMs).slice(2);
+  const index = ids.map((id) => `R\t99991231235959Z\t${revokedAt}\t${serialOf(id)}\tunknown\t/CN=${id}\n`).join('');
   return produce(signer, files.revoked, { index }, async (openssl) => {
     const signing = ['-cert', files.authority, '-keyfile', files.authorityKey];
     await openssl('ca', '-config', 'config', '-gencrl', '-crldays', '36500', ...signing, '-out', 'list');

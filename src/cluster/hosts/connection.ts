@@ -19,7 +19,7 @@ export interface Waiting {
 }
 
 /** These errors pass when a service has started, or a leader is elected. */
-const PASSING: readonly ErrnoName[] = ['ENOTCONN', 'ECONNRESET', 'EBUSY', 'ETIMEDOUT'];
+const TRANSIENT_CODES: readonly ErrnoName[] = ['ENOTCONN', 'ECONNRESET', 'EBUSY', 'ETIMEDOUT'];
 
 export class Connection {
   private constructor(
@@ -31,12 +31,9 @@ export class Connection {
 
   static async open(host: Host, progress: (state: string) => void = () => undefined): Promise<Connection> {
     const settings = etcdSettings(host);
-    return new Connection(
-      host,
-      await connectEtcd(settings, host.cluster),
-      await EtcdAdmin.connect(settings, host.cluster),
-      progress,
-    );
+    const kv = await connectEtcd(settings, host.cluster);
+    const etcd = await EtcdAdmin.connect(settings, host.cluster);
+    return new Connection(host, kv, etcd, progress);
   }
 
   close(): void {
@@ -53,24 +50,27 @@ export class Connection {
   async putHosts(...records: readonly HostRecord[]): Promise<void> {
     for (;;) {
       const { list, revision } = await this.hosts();
-      const hosts = [...new Map([...list.hosts, ...records].map((each) => [each.id, each])).values()];
+      const byId = new Map(list.hosts.map((each) => [each.id, each]));
+      for (const record of records) byId.set(record.id, record);
+      const hosts = [...byId.values()];
+
       const put = { put: HOSTS_KEY, value: encodeRecord({ ...list, version: list.version + 1, hosts }) };
-      if ((await this.kv.transact([{ key: HOSTS_KEY, modRevision: revision }], [put])).succeeded) return;
+      const { succeeded } = await this.kv.transact([{ key: HOSTS_KEY, modRevision: revision }], [put]);
+      if (succeeded) return;
     }
   }
 
   /** Runs `work` while no other host changes the hosts or pauses a member of etcd. @throws OperatingError EBUSY */
   async exclusively<T>(work: () => Promise<T>): Promise<T> {
     const lease = await this.kv.grantLease(HOST_LEASE_SECONDS);
-    const stopRenewing = repeatEvery(
-      systemClock,
-      ROUND_MS,
-      async () => void (await lease.renew().catch(ignoreFailure)),
-    );
+    const stopRenewing = repeatEvery(systemClock, ROUND_MS, async () => {
+      await lease.renew().catch(ignoreFailure);
+    });
     try {
       const take = { put: HOSTS_LOCK_KEY, value: Buffer.from(this.host.name), lease };
       const { succeeded } = await this.kv.transact([{ key: HOSTS_LOCK_KEY, createRevision: 0 }], [take]);
-      return succeeded ? await work() : refuse('EBUSY', 'another command is changing the hosts');
+      if (!succeeded) refuse('EBUSY', 'another command is changing the hosts');
+      return await work();
     } finally {
       stopRenewing();
       await lease.revoke().catch(ignoreFailure);
@@ -82,13 +82,15 @@ export class Connection {
    * @throws OperatingError ETIMEDOUT with what it waited for, and the step's lasting errors
    */
   async until(step: () => Promise<Waiting | void>): Promise<void> {
-    for (let sinceMs = systemClock.monotonicMs(); ; await systemClock.sleep(POLL_MS)) {
+    let sinceMs = systemClock.monotonicMs();
+    for (;;) {
       const waiting = await step().catch((thrown: unknown): Waiting => {
         const error = asOperatingError(thrown);
-        if (!PASSING.includes(error.code)) throw error;
+        if (!TRANSIENT_CODES.includes(error.code)) throw error;
         return { state: error.message };
       });
       if (waiting === undefined) return;
+
       this.progress(waiting.state);
       if (waiting.advances === true) sinceMs = systemClock.monotonicMs();
       if (systemClock.monotonicMs() - sinceMs > STALLED_MS) {
@@ -98,6 +100,7 @@ export class Connection {
           `See ${logOf(this.host, 'host')}. Repeat the command to continue.`,
         );
       }
+      await systemClock.sleep(POLL_MS);
     }
   }
 }

@@ -23,6 +23,12 @@ export async function releaseDeadMember(connection: Connection, log: Log, status
   });
 }
 
+/** Whether a partition has stopped waiting for the host's store. */
+function hasGivenUp(status: StatusReport, host: { readonly id: string }): boolean {
+  const state = storeIn(status, host)?.rebuild?.state;
+  return state === 'rebuilding' || state === 'blocked' || state === 'rebuilt';
+}
+
 /**
  * Returns a member only if this host could replace it. The member does not answer, so its removal costs no majority.
  */
@@ -35,16 +41,16 @@ async function deadMember(
   const active = activeHosts(list);
   const silent = active.filter(({ id }) => !states.has(id));
   if (silent.length === 0 || !active.some(({ id }) => id === host.id)) return undefined;
+
   const members = await etcd.members();
   const isSettled = members.length === wantedMembers(list) && !members.some(({ isLearner }) => isLearner);
   if (!isSettled || memberOf(members, host) !== undefined) return undefined;
+
   const { away } = await otherVoters(etcd);
   const absent = silent.filter((each) => memberOf(away, each) !== undefined);
   if (absent.length === 0) return undefined;
+
   const partitions = await statuses(connection);
-  const stages = ['rebuilding', 'blocked', 'rebuilt'];
-  const dead = absent.find((each) =>
-    partitions.some((status) => stages.includes(storeIn(status, each)?.rebuild?.state ?? '')),
-  );
-  return dead && memberOf(members, dead);
+  const dead = absent.find((each) => partitions.some((status) => hasGivenUp(status, each)));
+  return dead === undefined ? undefined : memberOf(members, dead);
 }

@@ -28,14 +28,18 @@ export const memberOf = (members: readonly Member[], place: Place): Member | und
 /** The first host stays alone until three can vote, because two members survive less than one. */
 export function wantedMembers(list: HostList): number {
   const { length } = activeHosts(list);
-  return length >= MEMBERS_MAX ? MEMBERS_MAX : length >= HOSTS_MIN ? HOSTS_MIN : 1;
+  if (length >= MEMBERS_MAX) return MEMBERS_MAX;
+  return length >= HOSTS_MIN ? HOSTS_MIN : 1;
 }
 
 export async function findEtcd(): Promise<string> {
   const { PATH = '', XDG_CACHE_HOME: cache } = process.env;
   // In a source tree, native/setup.sh unpacks Debian's package into the cache.
-  for (const folder of [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka/etcd/usr/bin')]) {
-    if (folder.startsWith('/') && (await exists(join(folder, 'etcd')))) return join(folder, 'etcd');
+  const cacheFolder = cache || join(homedir(), '.cache');
+  const folders = [...PATH.split(':'), join(cacheFolder, 'ostraka/etcd/usr/bin')];
+  for (const folder of folders) {
+    const program = join(folder, 'etcd');
+    if (folder.startsWith('/') && (await exists(program))) return program;
   }
   return refuse(
     'ENOENT',
@@ -47,13 +51,15 @@ export async function findEtcd(): Promise<string> {
 export const hasEtcdData = (host: Host): Promise<boolean> => exists(join(etcdFolder(host), 'member', 'wal'));
 export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd', ETCD_STOP_MS);
 
-/** Starts etcd unless it runs. It uses `members` only if it has no data, and without them it founds a new etcd. */
-export async function ensureEtcd(host: Host, log: Log, members?: readonly Member[]): Promise<void> {
-  const path = logOf(host, 'etcd');
-  if (((await stat(path).catch(ignoreFailure))?.size ?? 0) > ETCD_LOG_BYTES_MAX) {
-    await copyFile(path, `${path}.1`).then(() => truncate(path));
-  }
-  if ((await findProcess(host, 'etcd')) !== undefined) return;
+/** The log is copied and not renamed, because a running etcd keeps it open. */
+async function rotateIfLarge(path: string): Promise<void> {
+  const found = await stat(path).catch(ignoreFailure);
+  if (found === undefined || found.size <= ETCD_LOG_BYTES_MAX) return;
+  await copyFile(path, `${path}.1`);
+  await truncate(path);
+}
+
+function etcdArguments(host: Host, members: readonly Member[] | undefined): string[] {
   const { files, name } = host;
   const local = { host: host.bind, port: host.port };
   const own = urlOf(host, 'etcdPeers');
@@ -66,6 +72,7 @@ export async function ensureEtcd(host: Host, log: Log, members?: readonly Member
     'trusted-ca-file': files.authority,
     'client-cert-auth': 'true',
   };
+  const peerTls = Object.fromEntries(Object.entries(tls).map(([option, value]) => [`peer-${option}`, value]));
   const options = {
     name,
     'data-dir': etcdFolder(host),
@@ -82,8 +89,18 @@ export async function ensureEtcd(host: Host, log: Log, members?: readonly Member
     'client-crl-file': files.revoked,
     'peer-crl-file': files.revoked,
     ...tls,
-    ...Object.fromEntries(Object.entries(tls).map(([option, value]) => [`peer-${option}`, value])),
+    ...peerTls,
   };
+  return Object.entries(options).map(([option, value]) => `--${option}=${value}`);
+}
+
+/** Starts etcd unless it runs. It uses `members` only if it has no data, and without them it founds a new etcd. */
+export async function ensureEtcd(host: Host, log: Log, members?: readonly Member[]): Promise<void> {
+  const path = logOf(host, 'etcd');
+  await rotateIfLarge(path);
+  if ((await findProcess(host, 'etcd')) !== undefined) return;
+
+  const options = etcdArguments(host, members);
   // A host with several addresses may connect from another than its certificate names. etcd ignores a variable that it
   // does not know.
   const variables = { ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: 'true', NO_PROXY: '*', no_proxy: '*' };
@@ -91,51 +108,56 @@ export async function ensureEtcd(host: Host, log: Log, members?: readonly Member
   log('info', `starting etcd, which logs to ${path}`);
   // The process writes its pid file too, so a crash of this one cannot leave it unknown.
   const shell = ['/bin/sh', '-c', 'echo $$ >"$0" && exec "$@"', pidFile(host, 'etcd'), await findEtcd()];
-  await startProcess(
-    host,
-    'etcd',
-    [...shell, ...Object.entries(options).map(([option, value]) => `--${option}=${value}`)],
-    variables,
-  );
+  await startProcess(host, 'etcd', [...shell, ...options], variables);
 }
 
 /** Tells this host's clients of etcd the voters, its own first. They give up a leaving host's member before it goes. */
 export function writeMembers(host: Host, list: HostList, members: readonly Member[]): Promise<void> {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const staying = activeHosts(list).filter((each) => memberOf(voters, each) !== undefined);
-  const urls = staying
-    .sort((a, b) => Number(b.id === host.id) - Number(a.id === host.id))
-    .map((each) => urlOf(each, 'etcd'));
-  return urls.length === 0 ? Promise.resolve() : updateFile(host.files.members, `${urls.join('\n')}\n`);
+  if (staying.length === 0) return Promise.resolve();
+
+  const own = staying.filter(({ id }) => id === host.id);
+  const others = staying.filter(({ id }) => id !== host.id);
+  const urls = [...own, ...others].map((each) => urlOf(each, 'etcd'));
+  return updateFile(host.files.members, `${urls.join('\n')}\n`);
 }
 
 /** Takes the next step of the diagram. */
 export async function followMembers({ host, etcd }: Connection, { list, states }: Hosts, log: Log): Promise<void> {
   const members = await etcd.members();
   await writeMembers(host, list, members);
+
   const own = memberOf(members, host);
   const active = activeHosts(list);
   if (own === undefined) {
     await stopEtcd(host);
     await rm(etcdFolder(host), { recursive: true, force: true });
     const outside = active.filter((each) => memberOf(members, each) === undefined);
-    const isNext =
-      !members.some(({ isLearner }) => isLearner) &&
-      outside.find(({ id }) => id === host.id || states.has(id))?.id === host.id;
-    if (isNext && active.length - outside.length < wantedMembers(list)) await etcd.addLearner(urlOf(host, 'etcdPeers'));
-  } else if (own.name !== '' && !(await hasEtcdData(host))) {
+    const hasLearner = members.some(({ isLearner }) => isLearner);
+    const firstRunning = outside.find(({ id }) => id === host.id || states.has(id));
+    const isNext = !hasLearner && firstRunning?.id === host.id;
+    const lacksMembers = active.length - outside.length < wantedMembers(list);
+    if (isNext && lacksMembers) await etcd.addLearner(urlOf(host, 'etcdPeers'));
+    return;
+  }
+
+  // etcd learns a member's name when that member first starts.
+  const hasStarted = own.name !== '';
+  if (hasStarted && !(await hasEtcdData(host))) {
     // A member that has forgotten its votes must not return under its old identity.
     log('warn', "the data of this host's member of etcd is gone, so the member is replaced");
     await etcd.remove(own);
   } else {
     if (!(await hasEtcdData(host))) await ensureEtcd(host, log, members);
-    if (own.isLearner && own.name !== '') await etcd.promote(own);
+    if (own.isLearner && hasStarted) await etcd.promote(own);
   }
 }
 
 /** Returns the voters besides `member`, and those of them that do not answer. */
 export async function otherVoters(etcd: EtcdAdmin, member?: Member): Promise<{ all: Member[]; away: Member[] }> {
-  const all = (await etcd.members()).filter(({ id, isLearner }) => id !== member?.id && !isLearner);
+  const members = await etcd.members();
+  const all = members.filter(({ id, isLearner }) => id !== member?.id && !isLearner);
   const healthy = await Promise.all(all.map((each) => etcd.isHealthy(each)));
   return { all, away: all.filter((_, at) => healthy[at] !== true) };
 }
@@ -146,14 +168,18 @@ export async function reclaimSpace(connection: Connection, log: Log, unusedBytes
   const own = memberOf(await etcd.members(), host);
   if (own === undefined || own.isLearner) return;
   const { fileBytes, usedBytes, isFull } = await etcd.space(own);
-  if (!isFull && fileBytes - usedBytes < Math.max(usedBytes, unusedBytesMin)) return;
+  const unusedBytes = fileBytes - usedBytes;
+  if (!isFull && unusedBytes < Math.max(usedBytes, unusedBytesMin)) return;
+
   const defragment = async (): Promise<void> => {
     const { all, away } = await otherVoters(etcd, own);
     if (away.length > 0 && !isFull) return;
-    if (all[0] !== undefined && away.length === 0) await etcd.handOver(own, all[0]);
+    const [successor] = all;
+    if (successor !== undefined && away.length === 0) await etcd.handOver(own, successor);
     await etcd.defragment(own, isFull);
     log('info', `etcd's file of ${fileBytes} bytes was defragmented`);
   };
+
   // A full etcd grants no lock.
   if (isFull) return defragment();
   await connection.exclusively(defragment).catch((thrown: unknown) => {
@@ -164,5 +190,7 @@ export async function reclaimSpace(connection: Connection, log: Log, unusedBytes
 /** @throws OperatingError ENOTCONN if this host has a member that votes, but does not answer */
 export async function checkMember({ host, etcd }: Connection): Promise<void> {
   const own = memberOf(await etcd.members(), host);
-  if (own?.isLearner === false && !(await etcd.isHealthy(own))) refuse('ENOTCONN', 'it does not answer');
+  if (own === undefined || own.isLearner) return;
+  const answers = await etcd.isHealthy(own);
+  if (!answers) refuse('ENOTCONN', 'it does not answer');
 }

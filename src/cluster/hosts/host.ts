@@ -36,8 +36,12 @@ export interface Host extends HostSettings {
 export type Place = Pick<HostRecord, 'host' | 'port'>;
 
 export const portOf = ({ port }: Place, service: Service): number => port + PORT_OFFSETS[service];
-export const urlOf = (place: Place, service: Service): string =>
-  `https://${formatListen({ host: place.host, port: portOf(place, service) })}`;
+
+export function urlOf(place: Place, service: Service): string {
+  const address = formatListen({ host: place.host, port: portOf(place, service) });
+  return `https://${address}`;
+}
+
 export const isSamePlace = (a: Place, b: Place): boolean => a.host === b.host && a.port === b.port;
 export const storePool = (cluster: string): string => `${cluster}-store`;
 export const STORE_BUCKET = 'shards';
@@ -47,11 +51,17 @@ export const storeAddress = (cluster: string, host: Place & { readonly id: strin
 export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
 export const logOf = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string =>
   join(folders.state, `${cluster}.${what}.log`);
-export const alternativeName = (host: string): string => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`;
+export const alternativeName = (host: string): string => (isIP(host) === 0 ? `DNS:${host}` : `IP:${host}`);
 
-export function etcdSettings({ files, ...place }: Host): EtcdSettings {
-  const { members: membersFile, authority: caFile, cert: certFile, key: keyFile } = files;
-  return { endpoints: [urlOf(place, 'etcd')], membersFile, caFile, certFile, keyFile };
+export function etcdSettings(host: Host): EtcdSettings {
+  const { files } = host;
+  return {
+    endpoints: [urlOf(host, 'etcd')],
+    membersFile: files.members,
+    caFile: files.authority,
+    certFile: files.cert,
+    keyFile: files.key,
+  };
 }
 
 /** The message never quotes the file, which holds secrets. */
@@ -68,16 +78,16 @@ async function readJson<T>(path: string, schema: v.GenericSchema<unknown, T>): P
 
 export async function findHost(folders: Folders, cluster: string): Promise<Host | undefined> {
   const files = hostFiles(folders, cluster);
-  const settings = isPoolName(cluster) ? await readJson(files.settings, settingsSchema) : undefined;
-  return settings && { ...settings, cluster, folders, files };
+  if (!isPoolName(cluster)) return undefined;
+  const settings = await readJson(files.settings, settingsSchema);
+  if (settings === undefined) return undefined;
+  return { ...settings, cluster, folders, files };
 }
 
 export async function readHost(folders: Folders, cluster: string): Promise<Host> {
   const hint = 'Run the command on a machine that "ostraka cluster create" or an invitation has set up.';
-  return (
-    (await findHost(folders, cluster)) ??
-    refuse('ENOENT', `this machine is not a host of a cluster named "${cluster}"`, hint)
-  );
+  const host = await findHost(folders, cluster);
+  return host ?? refuse('ENOENT', `this machine is not a host of a cluster named "${cluster}"`, hint);
 }
 
 export const writeHost = (host: Host): Promise<void> =>
@@ -90,11 +100,13 @@ export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> =>
 
 /** Replaces a private file durably, unless it has this text. */
 export async function updateFile(path: string, text: string): Promise<void> {
-  if ((await readFile(path, 'utf8').catch(orElse(undefined))) !== text) await replacePrivateFile(path, text);
+  const present = await readFile(path, 'utf8').catch(orElse(undefined));
+  if (present !== text) await replacePrivateFile(path, text);
 }
 
 export function refuseRemoved({ id, cluster }: Host, list: HostList | undefined): void {
-  if (list?.hosts.some((each) => each.id === id && each.state === 'removed') === true) {
+  const isRemoved = list?.hosts.some((each) => each.id === id && each.state === 'removed') ?? false;
+  if (isRemoved) {
     refuse(
       'EPERM',
       `this host has been removed from cluster "${cluster}"`,

@@ -12,12 +12,14 @@ const STORE_USER = 'cluster';
 
 async function reach({ folders }: Host, pool: string): Promise<Client | undefined> {
   const definition = await findDefinition(folders, pool);
-  return definition && reachDaemon(folders, definition);
+  if (definition === undefined) return undefined;
+  return reachDaemon(folders, definition);
 }
 
 /** @throws OperatingError ENOTCONN if the pool's daemon does not run */
 export async function askPool<T>(host: Host, pool: string, work: (client: Client) => Promise<T>): Promise<T> {
-  const client = (await reach(host, pool)) ?? refuse('ENOTCONN', `pool "${pool}" is not running`);
+  const client = await reach(host, pool);
+  if (client === undefined) refuse('ENOTCONN', `pool "${pool}" is not running`);
   return work(client).finally(() => client.close());
 }
 
@@ -26,10 +28,19 @@ export async function startPool(host: Host, pool: string): Promise<void> {
   const client = await reach(host, pool);
   if (client !== undefined) {
     const { opened_for: work } = await client.request({ verb: 'stop-progress' }).finally(() => client.close());
-    return work === 'serving' || work === 'mount' ? undefined : refuse('EBUSY', `a command has pool "${pool}" open`);
+    if (work === 'serving' || work === 'mount') return;
+    refuse('EBUSY', `a command has pool "${pool}" open`);
   }
-  const daemon = { folders: host.folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '' };
-  await launchDaemon({ ...daemon, foreground: false, progress: () => undefined });
+
+  await launchDaemon({
+    folders: host.folders,
+    pool,
+    mountpoint: undefined,
+    work: SERVE,
+    mountOptions: '',
+    foreground: false,
+    progress: () => undefined,
+  });
 }
 
 export async function stopPool(host: Host, pool: string): Promise<void> {
@@ -48,11 +59,13 @@ export async function stopPool(host: Host, pool: string): Promise<void> {
 /** Gives the store its bucket, and a key for each host that has not been removed. */
 export async function admitToStore(client: Client, list: HostList): Promise<void> {
   const known = new Set<string>();
-  for (let after: string | null = ''; after !== null;) {
+  let after: string | null = '';
+  while (after !== null) {
     const page = await listKeys(client, after);
     for (const { access_key: id } of page.items) known.add(id);
     after = page.next;
   }
+
   for (const { id, state } of list.hosts) {
     if (state === 'removed' && known.has(id)) await client.request({ verb: 'key-delete', id });
   }
@@ -61,6 +74,7 @@ export async function admitToStore(client: Client, list: HostList): Promise<void
       await client.request({ verb: 'key-create', user: STORE_USER, admin: true, accessKey: id, secretKey: secret });
     }
   }
+
   await client.request({ verb: 'bucket-show', name: STORE_BUCKET }).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
     return client.request({ verb: 'bucket-create', name: STORE_BUCKET, owner: STORE_USER });

@@ -20,19 +20,21 @@ export const pidFile = ({ folders, cluster }: Host, kind: Kind): string => join(
 
 /** A pid file may be older than the last boot, so the process must also have the right arguments. */
 export async function findProcess(host: Host, kind: Kind): Promise<number | undefined> {
-  const pid = Number(await readFile(pidFile(host, kind), 'utf8').catch(orElse('')));
-  const words = pid > 0 ? await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(orElse('')) : '';
-  return words.includes(kind === 'host' ? `\0${host.id}\0` : `/${host.id}\0`) ? pid : undefined;
+  const pidText = await readFile(pidFile(host, kind), 'utf8').catch(orElse(''));
+  const pid = Number(pidText);
+  if (Number.isNaN(pid) || pid <= 0) return undefined;
+
+  const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(orElse(''));
+  // The supervisor has the id as an argument, and etcd as the end of its data directory.
+  const mark = kind === 'host' ? `\0${host.id}\0` : `/${host.id}\0`;
+  return commandLine.includes(mark) ? pid : undefined;
 }
 
-export async function startProcess(
-  host: Host,
-  kind: Kind,
-  [program = '', ...words]: readonly string[],
-  variables = {},
-): Promise<void> {
+export async function startProcess(host: Host, kind: Kind, command: readonly string[], variables = {}): Promise<void> {
+  const [program = '', ...words] = command;
   await ensureFolder(host.folders.state, false);
   await ensureFolder(host.folders.run, true);
+
   // etcd refuses a variable that sets the same as one of its options.
   const inherited = Object.entries(daemonEnvironment()).filter(([name]) => !/^(ETCD_|JOURNAL_STREAM$)/.test(name));
   const log = await openToAppend(logOf(host, kind));
@@ -59,10 +61,12 @@ export function signalProcess(pid: number, signal: NodeJS.Signals): void {
 export async function stopProcess(host: Host, kind: Kind, killAfterMs?: number): Promise<void> {
   const pid = await findProcess(host, kind);
   if (pid === undefined) return;
+
   signalProcess(pid, 'SIGTERM');
   const exited = waitForExit(pid).then(() => true);
-  if (killAfterMs !== undefined && (await resultWithin(killAfterMs, exited)) === undefined) {
-    signalProcess(pid, 'SIGKILL');
+  if (killAfterMs !== undefined) {
+    const exitedInTime = await resultWithin(killAfterMs, exited);
+    if (exitedInTime === undefined) signalProcess(pid, 'SIGKILL');
   }
   await exited;
 }

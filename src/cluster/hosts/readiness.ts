@@ -13,7 +13,8 @@ import { askPool } from './pools.js';
 /** Asks the leaders through this host's node. */
 export async function partitionStates({ kv, host }: Connection): Promise<StatusReport[]> {
   const states: StatusReport[] = [];
-  for (const pool of partitionNames((await readRegistry(kv)).config)) {
+  const { config } = await readRegistry(kv);
+  for (const pool of partitionNames(config)) {
     states.push(await askPool(host, pool, requestStatus));
   }
   return states;
@@ -44,23 +45,26 @@ export function awaitServices(
     const running = presentHosts(list).filter(
       ({ id, state }) => id === host.id || (state === 'active' && states.has(id)),
     );
-    const problems = running
-      .flatMap(({ id, name }) => states.get(id)?.problems.map((text) => `; ${name}: ${text}`) ?? [])
-      .join('');
+    let problems = '';
+    for (const { id, name } of running) {
+      for (const text of states.get(id)?.problems ?? []) problems += `; ${name}: ${text}`;
+    }
     const late = running.find(({ id }) => (states.get(id)?.obeys ?? 0) < list.version);
     if (late !== undefined) return { state: `host "${late.name}" is not ready${problems}` };
+
     const members = await etcd.members();
     const voters = active.filter((each) => memberOf(members, each)?.isLearner === false);
     if (!ignoresEtcd && voters.length < wantedMembers(list)) {
       return { state: `etcd has ${voters.length} of its ${wantedMembers(list)} members${problems}` };
     }
+
     if (!withNodes) return;
     const { alive, leaders, config } = await readRegistry(kv);
     const hasNode = active.some(({ id }) => id === host.id);
     if (hasNode && typeof alive.get(host.name)?.endpoint !== 'string') {
       return { state: `the node is not running${problems}` };
     }
-    const idle = partitionsOf(config).find((each) => (leaders.get(each)?.pid ?? null) === null);
+    const idle = partitionsOf(config).find((each) => typeof leaders.get(each)?.pid !== 'number');
     if (idle !== undefined) return { state: `partition ${idle} has no leader` };
   });
 }
@@ -73,6 +77,12 @@ export function waitingFor(what: string, { pool, jobs, problems }: StatusReport)
   return { state: `${what} in pool "${pool}".${detail}`, advances: job !== undefined };
 }
 
+function isRedundant({ disks, endangered_blobs: endangered, survival, problems }: StatusReport): boolean {
+  if (endangered !== 0 || survival?.counting === true) return false;
+  if (problems.some(({ code }) => code.startsWith('blobs-'))) return false;
+  return disks.every(({ state, rebuild }) => state === 'online' || rebuild?.state === 'rebuilt');
+}
+
 /**
  * Waits until every blob has all its shards on stores that are online and have lost nothing, every replica is current,
  * and every member of etcd answers.
@@ -82,18 +92,16 @@ export function awaitRedundancy(connection: Connection): Promise<void> {
   return connection.until(async (): Promise<Waiting | void> => {
     const partitions = await partitionStates(connection);
     for (const status of partitions) {
-      const { disks, endangered_blobs: endangered, survival, problems } = status;
-      const isWhole =
-        endangered === 0 && survival?.counting !== true && !problems.some(({ code }) => code.startsWith('blobs-'));
-      if (!isWhole || disks.some(({ state, rebuild }) => state !== 'online' && rebuild?.state !== 'rebuilt')) {
-        return waitingFor('redundancy is not back', status);
-      }
+      if (!isRedundant(status)) return waitingFor('redundancy is not back', status);
     }
-    const failing = hostReports(await connection.hosts()).find(({ health }) => health === 'failing');
+
+    const hosts = await connection.hosts();
+    const failing = hostReports(hosts).find(({ health }) => health === 'failing');
     if (failing !== undefined) {
       const advances = partitions.some((status) => waitingFor('', status).advances);
       return { state: `the store of "${failing.name}" is failing: ${failing.problems.join('; ')}`, advances };
     }
+
     const registry = await readRegistry(kv);
     for (const partition of partitionsOf(registry.config)) {
       const late = holderReports(registry, partition).find(({ state }) => state === 'behind' || state === 'offline');
@@ -104,6 +112,7 @@ export function awaitRedundancy(connection: Connection): Promise<void> {
         };
       }
     }
+
     for (const member of await etcd.members()) {
       if (!(await etcd.isHealthy(member))) return { state: `etcd's member ${member.peerUrls.join()} does not answer` };
     }

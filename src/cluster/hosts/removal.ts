@@ -27,30 +27,40 @@ export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: s
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */
 async function release(connection: Connection, old: HostRecord, isDead: boolean): Promise<Waiting | void> {
   const { kv, etcd } = connection;
-  const others = activeHosts((await connection.hosts()).list).filter(({ id }) => id !== old.id);
-  const registry = others.some(({ name }) => name === old.name) ? undefined : await findRegistry(kv);
+  const { list } = await connection.hosts();
+  const others = activeHosts(list).filter(({ id }) => id !== old.id);
+
+  const isNameTaken = others.some(({ name }) => name === old.name);
+  const registry = isNameTaken ? undefined : await findRegistry(kv);
   if (registry?.nodes.has(old.name) === true) await removeNode(kv, registry, old.name, systemRandom);
   if (registry?.alive.has(old.name) === true) return { state: `node "${old.name}" is handing its partitions over` };
-  const member = others.some((each) => isSamePlace(each, old)) ? undefined : memberOf(await etcd.members(), old);
+
+  const isAddressTaken = others.some((each) => isSamePlace(each, old));
+  if (isAddressTaken) return;
+  const member = memberOf(await etcd.members(), old);
   if (member === undefined) return;
   if (!isDead && !member.isLearner) {
     const { all, away } = await otherVoters(etcd, member);
-    if (away[0] !== undefined) return { state: `etcd's member "${away[0].name}" does not answer` };
-    if (all[0] !== undefined && (await etcd.isHealthy(member))) await etcd.handOver(member, all[0]);
+    const [silent] = away;
+    if (silent !== undefined) return { state: `etcd's member "${silent.name}" does not answer` };
+    const [successor] = all;
+    if (successor !== undefined && (await etcd.isHealthy(member))) await etcd.handOver(member, successor);
   }
   await etcd.remove(member);
 }
 
 async function checkDead(connection: Connection, old: HostRecord): Promise<Waiting | void> {
   const { cluster } = connection.host;
-  if ((await tryPort(old.host, portOf(old, 'admission'), PORT_MS)) === undefined) {
+  const connectFailure = await tryPort(old.host, portOf(old, 'admission'), PORT_MS);
+  if (connectFailure === undefined) {
     refuse(
       'EEXIST',
       `host "${old.name}" is running`,
       `Join a new host if one is needed, and run: ostraka cluster retire ${cluster} --host ${old.name}`,
     );
   }
-  if ((await connection.hosts()).states.has(old.id)) return { state: `host "${old.name}" still reports to etcd` };
+  const { states } = await connection.hosts();
+  if (states.has(old.id)) return { state: `host "${old.name}" still reports to etcd` };
 }
 
 /** Makes room for the successor of a dead host. etcd takes no member while one is dead. The caller holds the lock. */
@@ -66,16 +76,17 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
   if (old.state === 'removed') return;
   const { host, kv } = connection;
   await connection.until(async (): Promise<Waiting | void> => {
-    const holding =
-      (await findRegistry(kv)) === undefined
-        ? []
-        : (await partitionStates(connection)).filter((each) => storeIn(each, old));
+    const registry = await findRegistry(kv);
+    if (registry === undefined) return;
+    const partitions = await partitionStates(connection);
+    const holding = partitions.filter((each) => storeIn(each, old) !== undefined);
     const [status] = holding;
     if (status === undefined) return;
     const lost = holding.find(
       (each) => storeIn(each, old)?.state === 'failed' && each.problems.some(({ code }) => code === 'blobs-lost'),
     );
     if (lost !== undefined) return takeBack(connection, old, lost);
+
     const waiting = holding.map((each) => waitingFor(`the store of "${old.name}" still has shards`, each));
     const busy = waiting.find(({ advances }) => advances);
     if (busy !== undefined) return busy;
@@ -86,19 +97,22 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
     );
     return waiting[0];
   });
+
   // The successor in etcd votes before a living member goes.
   if (!isDead) await awaitServices(connection);
-  await connection.until(() =>
-    connection.exclusively(
-      async () => (await release(connection, old, isDead)) ?? connection.putHosts({ ...old, state: 'removed' }),
-    ),
-  );
+  const shutOut = async (): Promise<Waiting | void> => {
+    const waiting = await release(connection, old, isDead);
+    if (waiting !== undefined) return waiting;
+    return connection.putHosts({ ...old, state: 'removed' });
+  };
+  await connection.until(() => connection.exclusively(shutOut));
 }
 
 /** The rebuild has met damage on another store, so only the old host has some of the data. */
 async function takeBack(connection: Connection, old: HostRecord, status: StatusReport): Promise<Waiting> {
   const waiting = waitingFor(`some data cannot be rebuilt without the store of "${old.name}"`, status);
-  if ((await connection.hosts()).states.has(old.id)) {
+  const { states } = await connection.hosts();
+  if (states.has(old.id)) {
     const disk = String(storeIn(status, old)?.number);
     await askPool(connection.host, status.pool, (client) =>
       client.request({ verb: 'disk-drain', disk, on: true }),
@@ -107,7 +121,8 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
     refuse(
       'EIO',
       waiting.state,
-      `Start "${old.name}" and every host that is down, and repeat the command. If they are lost, "ostraka lost" lists and gives up those files.`,
+      `Start "${old.name}" and every host that is down, and repeat the command. ` +
+        `If they are lost, "ostraka lost" lists and gives up those files.`,
     );
   }
   return waiting;
@@ -124,12 +139,15 @@ export async function retireHost(connection: Connection, name: string, isDead: b
   const { host, kv } = connection;
   const { cluster } = host;
   const { list } = await connection.hosts();
+  // The last match counts, so a present host is preferred to a removed one of the same name.
   const old = hostNamed([...list.hosts, ...presentHosts(list)], name, cluster);
   if (old.id === host.id) refuse('EINVAL', 'a host cannot retire itself', 'Run the command on a host that stays.');
   const isFormed = (await findRegistry(kv)) !== undefined;
+
   const begin = async (): Promise<Waiting | void> => {
     const { list, states } = await connection.hosts();
-    if (isFormed && activeHosts(list).filter(({ id }) => id !== old.id).length < HOSTS_MIN) {
+    const staying = activeHosts(list).filter(({ id }) => id !== old.id);
+    if (isFormed && staying.length < HOSTS_MIN) {
       refuse(
         'EINVAL',
         `a cluster needs ${HOSTS_MIN} hosts`,
@@ -139,12 +157,14 @@ export async function retireHost(connection: Connection, name: string, isDead: b
     if (!isDead && !states.has(old.id)) {
       refuse('EINVAL', `host "${name}" is not running`, 'Start it, or add --dead if it will not return.');
     }
+
     const waiting = isDead ? await checkDead(connection, old) : undefined;
     if (waiting !== undefined) return waiting;
     // A partition refuses this if too few stores would remain, so it comes before any other change.
-    const status = isFormed ? (await partitionStates(connection)).find((each) => storeIn(each, old)) : undefined;
-    const disk = String(status && storeIn(status, old)?.number);
+    const partitions = isFormed ? await partitionStates(connection) : [];
+    const status = partitions.find((each) => storeIn(each, old) !== undefined);
     if (status !== undefined) {
+      const disk = String(storeIn(status, old)?.number);
       await askPool(host, status.pool, (client) =>
         isDead
           ? client.request({ verb: 'disk-remove', disk, force: true })
@@ -153,6 +173,7 @@ export async function retireHost(connection: Connection, name: string, isDead: b
     }
     return isDead ? releaseDead(connection, old) : connection.putHosts({ ...old, state: 'leaving' });
   };
+
   if (old.state !== 'removed') await connection.until(() => connection.exclusively(begin));
   await finishRemoval(connection, old, isDead);
   await awaitServices(connection, { withNodes: isFormed });

@@ -17,7 +17,7 @@ import { tryPort } from '../../base/net/ports.js';
 import { hostFiles } from '../../base/user-folders.js';
 import { parseCode, type Code } from '../../base/values/code.js';
 import { HOSTS_KEY } from '../api/keys.js';
-import { activeHosts, presentHosts, type HostList, type HostRecord } from '../registry/hosts.js';
+import { activeHosts, presentHosts, type HostList, type HostRecord, type Hosts } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
 import { findRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
@@ -74,7 +74,7 @@ type Store = Pick<HostRecord, 'code' | 'disks'> & { readonly warnings: readonly 
 const nowMs = (): number => systemClock.now().seconds * 1000;
 
 /** Debian resolves a machine's own name to a loopback address, so a host with a name listens on all addresses. */
-async function bindOf(host: string): Promise<string> {
+async function bindAddressOf(host: string): Promise<string> {
   if (isIP(host) !== 0) return host;
   const found = await lookup(host, { all: true }).catch(ignoreFailure);
   if (found === undefined) {
@@ -88,10 +88,11 @@ async function bindOf(host: string): Promise<string> {
 }
 
 /** Returns this machine's settings, which are new unless an earlier attempt has got far enough to store them. */
-async function settle(folders: Folders, wanted: WantedHost): Promise<Host> {
+async function resolveHost(folders: Folders, wanted: WantedHost): Promise<Host> {
   const { cluster, name, host, port, s3, plan } = wanted;
   for (const pool of [cluster, storePool(cluster)]) checkPoolName(pool);
   await findEtcd();
+
   const earlier = await findHost(folders, cluster);
   if (earlier === undefined) {
     if ((await findDefinition(folders, cluster)) !== undefined) throw nameTaken(cluster);
@@ -103,51 +104,51 @@ async function settle(folders: Folders, wanted: WantedHost): Promise<Host> {
         `If it is left from a host that was removed, run: ostraka destroy ${store}`,
       );
     }
-    const identity = { id: newUuid(systemRandom), secret: Buffer.from(systemRandom.bytes(20)).toString('hex') };
     return {
-      ...identity,
+      id: newUuid(systemRandom),
+      secret: Buffer.from(systemRandom.bytes(20)).toString('hex'),
       cluster,
       name,
       host,
       port,
       s3,
       plan,
-      bind: await bindOf(host),
+      bind: await bindAddressOf(host),
       folders,
       files: hostFiles(folders, cluster),
     };
   }
+
   refuseRemoved(earlier, await knownHosts(earlier));
   if (earlier.name !== name || !isSamePlace(earlier, wanted) || !isDeepStrictEqual(earlier.plan, plan)) {
     refuse(
       'EEXIST',
-      `this machine was set up with other options, as host "${earlier.name}" of cluster "${cluster}" at ${formatListen(earlier)}`,
+      `this machine was set up with other options, as host "${earlier.name}" ` +
+        `of cluster "${cluster}" at ${formatListen(earlier)}`,
       `Repeat that command, or forget the cluster with: ostraka cluster leave ${cluster} --force`,
     );
   }
   return { ...earlier, s3 };
 }
 
+const LISTEN_FAILURES: Readonly<Record<string, string>> = {
+  EADDRINUSE: 'the port is in use',
+  EADDRNOTAVAIL: 'this machine has no such address',
+};
+
 /** Holds the host's ports while `work` runs, which shows that they are free, and lets another host try them. */
 async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<T> {
-  const places = [...SERVICES.map((service) => ({ host: host.bind, port: portOf(host, service) })), host.s3];
+  const servicePlaces = SERVICES.map((service) => ({ host: host.bind, port: portOf(host, service) }));
+  const places = [...servicePlaces, host.s3];
   const servers: Server[] = [];
   try {
     for (const place of places) {
       const server = createServer((socket) => socket.destroy());
       await once(server.listen(place.port, place.host), 'listening').catch((thrown: unknown) => {
         const { code } = asOperatingError(thrown);
-        const why =
-          code === 'EADDRINUSE'
-            ? 'the port is in use'
-            : code === 'EADDRNOTAVAIL'
-              ? 'this machine has no such address'
-              : code;
-        refuse(
-          'EINVAL',
-          `cannot listen on ${formatListen(place)}: ${why}`,
-          `Choose another with ${place === host.s3 ? '--listen' : '--advertise'}.`,
-        );
+        const why = LISTEN_FAILURES[code] ?? code;
+        const option = place === host.s3 ? '--listen' : '--advertise';
+        refuse('EINVAL', `cannot listen on ${formatListen(place)}: ${why}`, `Choose another with ${option}.`);
       });
       servers.push(server);
     }
@@ -165,6 +166,7 @@ async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): P
     present === undefined
       ? await createPool({ folders, name, disks, code, witnesses: [], zones: [] })
       : { definition: present, warnings: [] };
+
   const places = dataPlaces(definition.members);
   if (present !== undefined && !isDeepStrictEqual(places.toSorted(), disks.toSorted())) {
     refuse(
@@ -173,6 +175,7 @@ async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): P
       `Give those. "ostraka disk" changes the disks of pool "${name}".`,
     );
   }
+
   const listening = { host: host.bind, port: portOf(host, 'store'), tls: { cert: files.cert, key: files.key } };
   if (definition.s3 === undefined) {
     await changeDefinition(folders, name, (before) => ({
@@ -190,9 +193,10 @@ function recordOf({ id, name, host, port, secret }: Host, { code, disks }: Store
 
 /** Writes the files and creates the store of the first host. */
 export async function prepareFounder(folders: Folders, wanted: WantedHost): Promise<{ host: Host; store: Store }> {
-  const host = await settle(folders, wanted);
+  const host = await resolveHost(folders, wanted);
   const isNew = (await knownHosts(host)) === undefined && (await findProcess(host, 'host')) === undefined;
   if (isNew && (await findProcess(host, 'etcd')) === undefined) await withPorts(host, () => Promise.resolve());
+
   await ensureFolder(host.files.folder, true);
   await writeHost(host);
   if (isNew) {
@@ -206,9 +210,9 @@ export async function prepareFounder(folders: Folders, wanted: WantedHost): Prom
 
 function putFirstList(connection: Connection, list: HostList): Promise<void> {
   const puts = [{ put: HOSTS_KEY, value: encodeRecord(list) }, putScope('all')];
-  return connection.until(
-    async () => void (await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts)),
-  );
+  return connection.until(async () => {
+    await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts);
+  });
 }
 
 /** Writes the first list of hosts into the etcd that the founder has started. */
@@ -223,18 +227,22 @@ export async function foundCluster(connection: Connection, plan: HostList['plan'
  */
 export async function refoundEtcd(connection: Connection, list: HostList): Promise<void> {
   const { host } = connection;
-  const hint = `On every host, run "ostraka cluster stop ${host.cluster}", and move ${dirname(etcdFolder(host))} away.`;
+  const dataFolder = dirname(etcdFolder(host));
+  const hint = `On every host, run "ostraka cluster stop ${host.cluster}", and move ${dataFolder} away.`;
   if (await hasEtcdData(host)) refuse('EEXIST', "this host's member of etcd still has data", hint);
   for (const other of presentHosts(list)) {
-    if ((await tryPort(other.host, portOf(other, 'admission'), PORT_MS)) === undefined) {
+    const connectFailure = await tryPort(other.host, portOf(other, 'admission'), PORT_MS);
+    if (connectFailure === undefined) {
       refuse('EBUSY', `host "${other.name}" is running`, hint);
     }
   }
+
   // The other hosts look for etcd only where it was.
   const members = await readFile(host.files.members, 'utf8');
   if (!members.split('\n').includes(urlOf(host, 'etcd'))) {
     refuse('EINVAL', 'this host was no member of etcd', 'Run the command on one that was.');
   }
+
   await ensureEtcd(host, () => undefined);
   await putFirstList(connection, list);
 }
@@ -248,10 +256,11 @@ export async function prepareJoiner(
   wanted: WantedHost,
   invitation: Invitation,
 ): Promise<{ host: Host; store: Store }> {
-  const host = await settle(folders, wanted);
+  const host = await resolveHost(folders, wanted);
   const { files, cluster } = host;
+  const earlier = await findHost(folders, cluster);
   const authority =
-    (await findHost(folders, cluster)) && (await readFile(files.authority, 'utf8').catch(orElse(undefined)));
+    earlier === undefined ? undefined : await readFile(files.authority, 'utf8').catch(orElse(undefined));
   if (authority !== undefined && authority !== invitation.authority) {
     refuse(
       'EEXIST',
@@ -259,6 +268,7 @@ export async function prepareJoiner(
       `Forget it with: ostraka cluster leave ${cluster} --force`,
     );
   }
+
   if ((await knownHosts(host)) === undefined) {
     const { authorityKey, members } = await withPorts(host, () => requestAdmission(invitation, host));
     await ensureFolder(files.folder, true);
@@ -276,86 +286,123 @@ export async function prepareJoiner(
 }
 
 /** The caller holds the lock. */
-async function changeOwn(connection: Connection, change: Partial<HostRecord>): Promise<void> {
-  const own = (await connection.hosts()).list.hosts.find(({ id }) => id === connection.host.id);
-  if (own !== undefined && !isDeepStrictEqual(own, { ...own, ...change })) {
-    await connection.putHosts({ ...own, ...change });
+async function changeOwnRecord(connection: Connection, change: Partial<HostRecord>): Promise<void> {
+  const { list } = await connection.hosts();
+  const own = list.hosts.find(({ id }) => id === connection.host.id);
+  if (own === undefined) return;
+  const changed = { ...own, ...change };
+  if (!isDeepStrictEqual(own, changed)) await connection.putHosts(changed);
+}
+
+/** A repeated command must name the same dead host as the one that has put this host into the list. */
+function checkSamePredecessor(cluster: string, list: HostList, own: HostRecord, replaces: string): void {
+  const predecessor = list.hosts.find(({ id }) => id === own.replaces);
+  if (predecessor?.name === replaces) return;
+
+  const renewHint =
+    `To give it a new store, run "ostraka cluster stop ${cluster}" and "ostraka destroy ${storePool(cluster)}", ` +
+    'and join without --replace.';
+  const retireHint = `Run: ostraka cluster retire ${cluster} --host ${replaces} --dead`;
+  const hint = replaces === own.name ? renewHint : retireHint;
+  refuse('EEXIST', `this host has joined already, and not in place of "${replaces}"`, hint);
+}
+
+/** @param first the hosts as they were read before the lock is taken */
+async function addOwnRecord(
+  connection: Connection,
+  first: Hosts,
+  store: Store,
+  replaces: string | undefined,
+): Promise<void> {
+  const { host, etcd } = connection;
+  const old = replaces === undefined ? undefined : hostNamed(presentHosts(first.list), replaces, host.cluster);
+  const members = await etcd.members();
+  const hasSameNameOrAddress = (other: HostRecord): boolean => other.name === host.name || isSamePlace(other, host);
+  for (const other of presentHosts(first.list)) {
+    if (other !== old && !hasSameNameOrAddress(other) && first.states.has(other.id)) {
+      const runsEtcd = memberOf(members, other) !== undefined;
+      await checkPorts(other, 'this machine', runsEtcd ? ['admission', 'etcd', 'etcdPeers'] : ['admission']);
+    }
   }
+
+  const add = async (): Promise<Waiting | void> => {
+    const { list } = await connection.hosts();
+    const others = presentHosts(list).filter(({ id }) => id !== old?.id && id !== host.id);
+    const same = others.find(hasSameNameOrAddress);
+    if (same !== undefined) {
+      refuse(
+        'EEXIST',
+        `host "${same.name}" has this name or address`,
+        `If that machine is dead, take its place with --replace ${same.name}.`,
+      );
+    }
+    const record = { ...recordOf(host, store), joining: true };
+    if (old === undefined) return connection.putHosts(record);
+
+    const successor = others.find((each) => each.replaces === old.id);
+    if (successor !== undefined) {
+      refuse('EEXIST', `host "${successor.name}" is replacing "${replaces}" already`, 'Repeat the command there.');
+    }
+    const waiting = await releaseDead(connection, old);
+    if (waiting !== undefined) return waiting;
+    return connection.putHosts({ ...record, replaces: old.id });
+  };
+  await connection.until(() => connection.exclusively(add));
 }
 
 /** Puts the host into the list. @param replaces the name of a dead host */
 export async function enlist(connection: Connection, store: Store, replaces: string | undefined): Promise<void> {
-  const { host, etcd } = connection;
+  const { host } = connection;
   const first = await connection.hosts();
   const own = first.list.hosts.find(({ id }) => id === host.id);
   refuseRemoved(host, first.list);
   if (own?.state === 'leaving') refuse('EPERM', 'this host is being retired or replaced');
-  if (
-    own !== undefined &&
-    replaces !== undefined &&
-    first.list.hosts.find(({ id }) => id === own.replaces)?.name !== replaces
-  ) {
-    refuse(
-      'EEXIST',
-      `this host has joined already, and not in place of "${replaces}"`,
-      replaces === own.name
-        ? `To give it a new store, run "ostraka cluster stop ${host.cluster}" and "ostraka destroy ${storePool(host.cluster)}", and join without --replace.`
-        : `Run: ostraka cluster retire ${host.cluster} --host ${replaces} --dead`,
-    );
-  }
+  if (own !== undefined && replaces !== undefined) checkSamePredecessor(host.cluster, first.list, own, replaces);
+
   if (own === undefined) {
-    const old = replaces === undefined ? undefined : hostNamed(presentHosts(first.list), replaces, host.cluster);
-    const members = await etcd.members();
-    const isLike = (other: HostRecord): boolean => other.name === host.name || isSamePlace(other, host);
-    for (const other of presentHosts(first.list)) {
-      if (other !== old && !isLike(other) && first.states.has(other.id)) {
-        await checkPorts(other, 'this machine', [
-          'admission',
-          ...(memberOf(members, other) ? (['etcd', 'etcdPeers'] as const) : []),
-        ]);
-      }
-    }
-    const add = async (): Promise<Waiting | void> => {
-      const others = presentHosts((await connection.hosts()).list).filter(({ id }) => id !== old?.id && id !== host.id);
-      const same = others.find(isLike);
-      if (same !== undefined) {
-        refuse(
-          'EEXIST',
-          `host "${same.name}" has this name or address`,
-          `If that machine is dead, take its place with --replace ${same.name}.`,
-        );
-      }
-      const successor = old && others.find((each) => each.replaces === old.id);
-      if (successor !== undefined) {
-        refuse('EEXIST', `host "${successor.name}" is replacing "${replaces}" already`, 'Repeat the command there.');
-      }
-      const waiting = old && (await releaseDead(connection, old));
-      return (
-        waiting ?? connection.putHosts({ ...recordOf(host, store), joining: true, ...(old && { replaces: old.id }) })
-      );
-    };
-    await connection.until(() => connection.exclusively(add));
+    await addOwnRecord(connection, first, store, replaces);
   } else if (!isDeepStrictEqual([own.code, own.disks], [store.code, store.disks])) {
     await connection.until(() =>
-      connection.exclusively(() => changeOwn(connection, { code: store.code, disks: store.disks })),
+      connection.exclusively(() => changeOwnRecord(connection, { code: store.code, disks: store.disks })),
     );
   }
-  await rememberHosts(host, (await connection.hosts()).list);
+
+  const { list } = await connection.hosts();
+  await rememberHosts(host, list);
 }
 
 /**
  * Creates the partitions on the stores of all hosts, once enough have joined. Resolves with whether the cluster exists.
  */
-async function form(connection: Connection, warn: (texts: readonly string[]) => void): Promise<boolean> {
+async function formCluster(connection: Connection, warn: (texts: readonly string[]) => void): Promise<boolean> {
   const { kv, host } = connection;
   if ((await findRegistry(kv)) !== undefined) return true;
   const { list } = await connection.hosts();
   const { hosts, code, partitions, lease } = list.plan;
   if (activeHosts(list).length < hosts) return false;
+
   const disks = activeHosts(list).map((each) => ({ address: storeAddress(host.cluster, each) }));
-  const shape = { name: host.cluster, partitions, code: parseCode(code), leaseSeconds: lease };
-  warn(await createCluster(kv, { ...shape, disks, secrets: undefined, progress: () => undefined }));
+  const warnings = await createCluster(kv, {
+    name: host.cluster,
+    partitions,
+    code: parseCode(code),
+    leaseSeconds: lease,
+    disks,
+    secrets: undefined,
+    progress: () => undefined,
+  });
+  warn(warnings);
   return true;
+}
+
+/** A leader's status says only in words why a store is offline, and that leader may run an older release. */
+function isEmptyStore(offlineReason: string | null): boolean {
+  return offlineReason?.includes(NO_SUPERBLOCK) === true;
+}
+
+/** Recognises a leader's refusal to give up the only copy of some data. On the wire it is an EIO like any other. */
+function wouldLoseData(code: string, message: string): boolean {
+  return code === 'EIO' && message.includes('cannot be read without');
 }
 
 /**
@@ -373,19 +420,21 @@ async function addStore(
   const status = states.find((each) => storeIn(each, host)?.present !== true);
   if (status === undefined) return;
   const own = storeIn(status, host);
-  if (own !== undefined && own.reason?.includes(NO_SUPERBLOCK) !== true) {
+  if (own !== undefined && !isEmptyStore(own.reason)) {
     return waitingFor("this host's store is not online", status);
   }
+
   // The partition that is asked changes last, so the first that needs the change tells what all need.
   const directory = storeAddress(cluster, host);
-  const disk = own ?? (old && storeIn(status, old));
+  const oldStore = old === undefined ? undefined : storeIn(status, old);
+  const disk = own ?? oldStore;
   const answer = await askPool(host, status.pool, (client) =>
     disk
       ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force })
       : client.request({ verb: 'disk-add', directory, zone: null }),
   ).catch((thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);
-    if (code !== 'EIO' || !message.includes('cannot be read without')) throw thrown;
+    if (!wouldLoseData(code, message)) throw thrown;
     return refuse(
       code,
       message,
@@ -405,27 +454,33 @@ interface Joining {
 /** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
 export async function completeJoin(connection: Connection, joining: Joining): Promise<boolean> {
   const { host } = connection;
-  await awaitServices(connection, {
-    ignoresEtcd: (await findRegistry(connection.kv).catch(ignoreFailure)) !== undefined,
-  });
+  const registry = await findRegistry(connection.kv).catch(ignoreFailure);
+  await awaitServices(connection, { ignoresEtcd: registry !== undefined });
+
   let isFormed: boolean = false;
   let old: HostRecord | undefined = undefined;
   let rebuilds = false;
   await connection.until(async () => {
-    const { hosts } = (await connection.hosts()).list;
-    old = hosts.find((each) => hosts.some(({ id, replaces }) => id === host.id && replaces === each.id));
-    isFormed = await connection.exclusively(() => form(connection, joining.warn));
+    const { list } = await connection.hosts();
+    const own = list.hosts.find(({ id }) => id === host.id);
+    old = list.hosts.find(({ id }) => id === own?.replaces);
+    isFormed = await connection.exclusively(() => formCluster(connection, joining.warn));
   });
   if (isFormed) {
     await connection.until(() => addStore(connection, old, joining));
     await connection.until(() => scheduleScrubs(connection));
     await connection.until(async () => {
-      rebuilds =
-        old !== undefined || (await partitionStates(connection)).some((status) => storesIn(status, host).length > 1);
+      if (old !== undefined) {
+        rebuilds = true;
+        return;
+      }
+      const partitions = await partitionStates(connection);
+      rebuilds = partitions.some((status) => storesIn(status, host).length > 1);
     });
   }
+
   if (old !== undefined) await finishRemoval(connection, old, true);
-  await connection.until(() => connection.exclusively(() => changeOwn(connection, { joining: false })));
+  await connection.until(() => connection.exclusively(() => changeOwnRecord(connection, { joining: false })));
   await awaitServices(connection, { withNodes: isFormed });
   if (rebuilds) await awaitRedundancy(connection);
   return isFormed;
@@ -434,15 +489,14 @@ export async function completeJoin(connection: Connection, joining: Joining): Pr
 /** Only a host with one of the first stores does this, because a later one would undo what the operator has set. */
 async function scheduleScrubs(connection: Connection): Promise<void> {
   const { host } = connection;
-  const { plan } = (await connection.hosts()).list;
+  const { list } = await connection.hosts();
   for (const status of await partitionStates(connection)) {
-    if ((storeIn(status, host)?.number ?? Infinity) <= plan.hosts) {
-      await askPool(host, status.pool, async (client) => {
-        if ((await client.request({ verb: 'scrub-schedule' })).days === 0) {
-          await client.request({ verb: 'scrub-schedule', days: SCRUB_DAYS });
-        }
-      });
-    }
+    const store = storeIn(status, host);
+    if (store === undefined || store.number > list.plan.hosts) continue;
+    await askPool(host, status.pool, async (client) => {
+      const { days } = await client.request({ verb: 'scrub-schedule' });
+      if (days === 0) await client.request({ verb: 'scrub-schedule', days: SCRUB_DAYS });
+    });
   }
 }
 

@@ -52,6 +52,15 @@ export async function stopServices(host: Host): Promise<void> {
   }
 }
 
+/**
+ * Returns the store's finding that it has lost data. What it lacks for want of disks may return, and does not count.
+ */
+function lastingLoss({ problems }: StatusReport): string | undefined {
+  const lacksDisks = problems.some(({ code, health }) => code === 'disks-missing' && health === 'failing');
+  if (lacksDisks) return undefined;
+  return problems.find(({ code }) => code === 'blobs-lost')?.message;
+}
+
 class Supervisor {
   /** A pool is started once, so that `ostraka stop` keeps its meaning. */
   readonly started = new Set<string>();
@@ -59,12 +68,12 @@ class Supervisor {
   admission: Server | undefined;
   lease: Lease | undefined;
   /** The versions of the list that the revocations and the store's keys follow. */
-  #revoked: number | undefined;
-  #admitted = 0;
+  #revokedVersion: number | undefined;
+  #admittedVersion = 0;
   /** The store's finding that it has lost data, and the one for which each partition was last scrubbed. */
   #loss: string | undefined;
   readonly #scrubbed = new Map<string, string>();
-  #asked: { readonly status: StatusReport | undefined; readonly atMs: number } | undefined;
+  #lastAnswer: { readonly status: StatusReport | undefined; readonly atMs: number } | undefined;
   #reported = { text: '', atMs: 0 };
 
   constructor(
@@ -79,13 +88,13 @@ class Supervisor {
         { clock: systemClock, log },
       );
     this.tasks = [
-      task('keeping the certificates', () => this.#certificates()),
-      task('running etcd', () => this.#etcd()),
-      task('following the list of hosts', () => this.#follow()),
+      task('keeping the certificates', () => this.#keepCertificates()),
+      task('running etcd', () => this.#runEtcd()),
+      task('following the list of hosts', () => this.#followHosts()),
       task('checking the member of etcd', () => checkMember(connection), MEMBER_CHECK_MS),
       task('replacing a dead member of etcd', () => releaseDeadMember(connection, log), MEMBER_CHECK_MS),
-      task('running the store', () => this.#store()),
-      task('running the node', () => this.#node()),
+      task('running the store', () => this.#runStore()),
+      task('running the node', () => this.#runNode()),
       task("reclaiming etcd's space", () => reclaimSpace(connection, log), SPACE_CHECK_MS),
       task("having the store's lost data rebuilt", () => this.#scrubAfterLoss(), LOSS_CHECK_MS),
       task('reporting', () => this.#report()),
@@ -96,14 +105,19 @@ class Supervisor {
     return this.list?.hosts.find(({ id }) => id === this.host.id)?.state;
   }
 
-  async #certificates(): Promise<void> {
+  async #keepCertificates(): Promise<void> {
     const { host, list } = this;
     const nowMs = systemClock.now().seconds * 1000;
-    if (this.#revoked !== (list?.version ?? 0)) {
-      await revokeHosts(host, list?.hosts.flatMap(({ id, state }) => (state === 'removed' ? id : [])) ?? [], nowMs);
-      this.#revoked = list?.version ?? 0;
+    const version = list?.version ?? 0;
+    if (this.#revokedVersion !== version) {
+      const removed = list?.hosts.filter(({ state }) => state === 'removed') ?? [];
+      const removedIds = removed.map(({ id }) => id);
+      await revokeHosts(host, removedIds, nowMs);
+      this.#revokedVersion = version;
     }
-    if (await ensureCertificate(host, nowMs)) {
+
+    const wasRenewed = await ensureCertificate(host, nowMs);
+    if (wasRenewed) {
       this.log('info', "the host's certificate was renewed");
       this.admission?.setSecureContext(await keyPairOf(host));
     }
@@ -111,7 +125,7 @@ class Supervisor {
   }
 
   /** Once the founder has seen a list, an empty directory means lost data, and not a new cluster. */
-  async #etcd(): Promise<void> {
+  async #runEtcd(): Promise<void> {
     if (await hasEtcdData(this.host)) {
       await ensureEtcd(this.host, this.log, []);
     } else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) {
@@ -119,31 +133,33 @@ class Supervisor {
     }
   }
 
-  async #follow(): Promise<void> {
+  async #followHosts(): Promise<void> {
     const hosts = await this.connection.hosts();
     this.list = hosts.list;
     await rememberHosts(this.host, hosts.list);
     if (this.state !== 'removed') await followMembers(this.connection, hosts, this.log);
   }
 
-  async #store(): Promise<void> {
+  async #runStore(): Promise<void> {
     const { host, list } = this;
     const pool = storePool(this.host.cluster);
     if (!this.started.has(pool)) await startPool(host, pool);
     this.started.add(pool);
-    if (list === undefined || list.version === this.#admitted) return;
+    if (list === undefined || list.version === this.#admittedVersion) return;
     await askPool(host, pool, (client) => admitToStore(client, list));
-    this.#admitted = list.version;
+    this.#admittedVersion = list.version;
   }
 
-  async #node(): Promise<void> {
+  async #runNode(): Promise<void> {
     const { host, connection } = this;
     const { folders, cluster, name } = host;
-    const registry =
-      this.started.has(cluster) || this.state === undefined ? undefined : await findRegistry(connection.kv);
+    if (this.started.has(cluster) || this.state === undefined) return;
+    const registry = await findRegistry(connection.kv);
     if (registry === undefined) return;
+
     const definition = await findDefinition(folders, cluster);
-    if (definition?.s3 === undefined || registry.nodes.get(name)?.id !== definition.cluster?.node.id) {
+    const hasJoined = definition?.s3 !== undefined && registry.nodes.get(name)?.id === definition.cluster?.node.id;
+    if (!hasJoined) {
       if (this.state !== 'active') return;
       const port = portOf(host, 'node');
       const etcd = etcdSettings(host);
@@ -158,6 +174,7 @@ class Supervisor {
       const { s3 } = await readHost(folders, cluster);
       await storeS3Settings(folders, cluster, definition?.s3 ?? { ...s3, region: DEFAULT_REGION, signatureV2: false });
     }
+
     await startPool(host, cluster);
     this.started.add(cluster);
   }
@@ -167,17 +184,17 @@ class Supervisor {
     const { host, connection } = this;
     const loss = this.#loss;
     if (loss === undefined) return this.#scrubbed.clear();
-    for (const pool of partitionNames((await readRegistry(connection.kv)).config)) {
-      if (this.#scrubbed.get(pool) !== loss) {
-        await askPool(host, pool, async (client) => {
-          // A run in progress may have passed those shards.
-          const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
-          if (['running', 'waiting', 'paused'].includes(job.state)) return;
-          await client.request({ verb: 'job', kind: 'scrub', action: 'start' });
-          this.#scrubbed.set(pool, loss);
-          this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
-        });
-      }
+    const { config } = await readRegistry(connection.kv);
+    for (const pool of partitionNames(config)) {
+      if (this.#scrubbed.get(pool) === loss) continue;
+      await askPool(host, pool, async (client) => {
+        // A run in progress may have passed those shards.
+        const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
+        if (['running', 'waiting', 'paused'].includes(job.state)) return;
+        await client.request({ verb: 'job', kind: 'scrub', action: 'start' });
+        this.#scrubbed.set(pool, loss);
+        this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
+      });
     }
   }
 
@@ -185,55 +202,54 @@ class Supervisor {
   async #storeStatus(): Promise<StatusReport | undefined> {
     const { host } = this;
     const atMs = systemClock.monotonicMs();
-    if (this.#asked?.status?.health === 'good' && atMs - this.#asked.atMs < HEALTHY_STORE_MS) return this.#asked.status;
-    const status = await within(
-      systemClock,
-      STORE_ANSWER_MS,
-      askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure),
-    );
-    this.#asked = { status, atMs };
+    const last = this.#lastAnswer;
+    if (last?.status?.health === 'good' && atMs - last.atMs < HEALTHY_STORE_MS) return last.status;
+
+    const asking = askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure);
+    const status = await within(systemClock, STORE_ANSWER_MS, asking);
+    this.#lastAnswer = { status, atMs };
     return status;
+  }
+
+  #describe(status: StatusReport | undefined): HostState {
+    const dataDisks = status?.disks.filter(({ role }) => role === 'data') ?? [];
+    const disks = dataDisks.map((disk) => ({
+      path: disk.path,
+      state: disk.state,
+      size_bytes: disk.present ? disk.size_bytes : null,
+      used_bytes: disk.present ? disk.used_bytes : null,
+    }));
+
+    const problems = status?.problems.map(({ message }) => message) ?? ['its store does not answer'];
+    // The last task is the reporting itself, whose failure is over if this report arrives.
+    for (const { spec, failure } of this.tasks.slice(0, -1)) {
+      if (failure) problems.push(`${spec.what} failed: ${failure.message}.`);
+    }
+
+    const obeys = Math.min(this.#revokedVersion ?? 0, this.#admittedVersion);
+    return { obeys, health: status?.health ?? 'unknown', disks, problems };
   }
 
   async #report(): Promise<void> {
     const { host, connection } = this;
     if (this.state === undefined) return;
-    if ((await this.lease?.renew()) !== true) {
+    const renewed = await this.lease?.renew();
+    if (renewed !== true) {
       this.lease = await connection.kv.grantLease(HOST_LEASE_SECONDS);
       this.#reported.text = '';
     }
+
     const status = await this.#storeStatus();
-    // What a store lacks for want of disks may return.
-    const hasDisks =
-      status?.problems.every(({ code, health }) => code !== 'disks-missing' || health !== 'failing') === true;
-    if (status !== undefined) {
-      this.#loss = hasDisks ? status.problems.find(({ code }) => code === 'blobs-lost')?.message : undefined;
-    }
-    const failures = this.tasks
-      .slice(0, -1)
-      .flatMap(({ spec, failure }) => (failure ? `${spec.what} failed: ${failure.message}.` : []));
-    const state: HostState = {
-      obeys: Math.min(this.#revoked ?? 0, this.#admitted),
-      health: status?.health ?? 'unknown',
-      disks: (status?.disks ?? [])
-        .filter(({ role }) => role === 'data')
-        .map(({ path, state, present, size_bytes: size, used_bytes: used }) => ({
-          path,
-          state,
-          size_bytes: present ? size : null,
-          used_bytes: present ? used : null,
-        })),
-      problems: [...(status?.problems.map(({ message }) => message) ?? ['its store does not answer']), ...failures],
-    };
+    if (status !== undefined) this.#loss = lastingLoss(status);
+    const state = this.#describe(status);
+
+    // The text leaves out the use of the disks, which changes all the time.
     const text = JSON.stringify({ ...state, disks: state.disks.map((each) => each.state) });
     const atMs = systemClock.monotonicMs();
     if (text === this.#reported.text && atMs - this.#reported.atMs < USAGE_REPORT_MS) return;
-    const put = {
-      put: HOST_STATES_PREFIX + host.id,
-      value: encodeRecord(state),
-      ...(this.lease && { lease: this.lease }),
-    };
-    await connection.kv.transact([], [put]);
+    const { lease } = this;
+    const put = { put: HOST_STATES_PREFIX + host.id, value: encodeRecord(state) };
+    await connection.kv.transact([], [lease === undefined ? put : { ...put, lease }]);
     this.#reported = { text, atMs };
   }
 }
@@ -244,27 +260,33 @@ class Supervisor {
  */
 export async function superviseHost(host: Host, log: Log, ready: () => Promise<void> | undefined): Promise<void> {
   let stopping = false;
-  let wakes = false;
+  let startsPools = false;
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, () => (stopping = true));
-  process.on('SIGUSR2', () => (wakes = true));
+  process.on('SIGUSR2', () => (startsPools = true));
+
   const lock = await takeLocalLock(host.folders, `${host.cluster}.host`, 'node');
   await ensureFolder(host.folders.run, true);
   await writeFile(pidFile(host, 'host'), `${process.pid}\n`);
   await ensureCertificate(host, systemClock.now().seconds * 1000);
+
   const connection = await Connection.open(host);
   const supervisor = new Supervisor(host, connection, await knownHosts(host), log);
   if (supervisor.state !== 'removed') {
     for (const task of supervisor.tasks) task.start(0);
   }
   await ready();
-  for (; !stopping && supervisor.state !== 'removed'; wakes = false) {
+
+  while (!stopping && supervisor.state !== 'removed') {
     await systemClock.sleep(ROUND_MS / 10);
-    if (wakes) supervisor.started.clear();
+    if (startsPools) supervisor.started.clear();
+    startsPools = false;
   }
+
   log('info', stopping ? 'stopping' : 'stopping: this host has been removed from the cluster');
   await allSettled(supervisor.tasks.map((task) => task.stop()));
   supervisor.admission?.close().closeAllConnections();
-  await within(systemClock, ROUND_MS, Promise.resolve(supervisor.lease?.revoke().catch(ignoreFailure)));
+  const revoking = supervisor.lease?.revoke().catch(ignoreFailure);
+  await within(systemClock, ROUND_MS, Promise.resolve(revoking));
   connection.close();
   await stopServices(host).catch((thrown: unknown) =>
     log('error', `the host did not stop cleanly: ${asOperatingError(thrown).message}`),
