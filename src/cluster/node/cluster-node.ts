@@ -30,6 +30,7 @@ import { listenForPeers } from '../peers/peer-listener.js';
 import { Peers } from '../peers/peers.js';
 import { watchForDeadLeaders } from '../registry/dead-leaders.js';
 import { rememberFeatures, NODE_FEATURES } from '../registry/node-features.js';
+import type { AliveRecord } from '../registry/records.js';
 import { partitionsOf } from '../registry/registry.js';
 import { ReplicaPlacer } from '../registry/replica-placer.js';
 import { readClusterReport } from '../registry/report.js';
@@ -93,6 +94,12 @@ interface Components {
   readonly whole: WholeClusterService;
 }
 
+function namePartitions(partitions: readonly number[]): string {
+  if (partitions.length === 0) return 'no partition';
+  const noun = partitions.length === 1 ? 'partition' : 'partitions';
+  return `${noun} ${partitions.join(', ')}`;
+}
+
 export class ClusterNode {
   /** Resolves when the node begins to stop. */
   readonly closing: Promise<void>;
@@ -104,7 +111,7 @@ export class ClusterNode {
   readonly #controls: ControlServer[] = [];
   readonly #controlClosers: Closing[] = [];
   readonly #roles: PartitionRole[] = [];
-  #parts: Components | undefined;
+  #components: Components | undefined;
   #growth: Task | undefined;
   #stopping = false;
   #beginClosing: () => void = () => undefined;
@@ -117,14 +124,14 @@ export class ClusterNode {
 
   /** The URL of the node's S3 server, if it runs. */
   get endpoint(): string | undefined {
-    return this.#parts?.router.server?.url;
+    return this.#components?.router.server?.url;
   }
 
   /** Describes the node in one line. */
   get summary(): string {
     const { cluster } = this.#options;
-    const led = this.#roles.flatMap((role, partition) => (role.serves ? [partition] : []));
-    const { view, router } = this.#parts ?? {};
+    const led = this.#partitionsWhere((role) => role.serves);
+    const { view, router } = this.#components ?? {};
     const shared = [
       view?.failure,
       view?.halted === true ? view.whyLeaderless(0) : undefined,
@@ -132,9 +139,8 @@ export class ClusterNode {
       this.#growth?.failure,
     ];
     const failures = [...shared.map((error) => error?.message), ...this.#roles.map(({ failure }) => failure)];
-    const role =
-      led.length === 0 ? 'leads no partition' : `leads partition${led.length > 1 ? 's' : ''} ${led.join(', ')}`;
-    return [`Node ${cluster.node.name} ${role}`, ...new Set(failures.filter((text) => text !== undefined))].join('; ');
+    const distinctFailures = new Set(failures.filter((text) => text !== undefined));
+    return [`Node ${cluster.node.name} leads ${namePartitions(led)}`, ...distinctFailures].join('; ');
   }
 
   /** @throws OperatingError after closing everything that it had opened */
@@ -164,16 +170,19 @@ export class ClusterNode {
     const lock = await takeLocalLock(folders, cluster.name, 'node');
     this.#closers.push(() => lock.close());
     for (const { run } of [folders, partitionFolders(folders)]) await ensureFolder(run, true);
+
     const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
     this.#closers.push(() => kv.close());
     const view = await this.#reachEtcd(kv);
     this.#closers.push(() => view.close());
     this.#checkMembership(view);
+
     const { name: self, listen } = cluster.node;
-    const socketOf = (partition: number, service: string): string | undefined =>
-      service === RECORDS_SERVICE || this.#roles[partition]?.serves === true
-        ? serviceSocket(partitionFolders(folders), this.#poolOf(partition), service)
-        : undefined;
+    const socketOf = (partition: number, service: string): string | undefined => {
+      const isOffered = service === RECORDS_SERVICE || this.#roles[partition]?.serves === true;
+      if (!isOffered) return undefined;
+      return serviceSocket(partitionFolders(folders), this.#poolOf(partition), service);
+    };
     const listener = await listenForPeers({
       ...listen,
       socketOf,
@@ -193,14 +202,16 @@ export class ClusterNode {
       },
     });
     this.#closers.push(() => peers.close());
+
     const buckets = await watchBuckets({ kv, masterKey: keys?.exportMaster(), log });
     this.#closers.push(() => buckets.close());
     const consoleSettings = (): ConsoleSettings | undefined =>
-      this.#parts ? this.#parts.web.settings : this.#options.definition.console;
+      this.#components ? this.#components.web.settings : this.#options.definition.console;
     const router = new RouterService({ ...this.#options, kv, view, peers, buckets, consoleSettings });
     this.#closers.push(() => router.stop());
     await router.start();
     if (router.failure !== undefined && this.#options.attended) throw router.failure;
+
     const routes = (): boolean => !this.#stopping && router.failure === undefined;
     const web = new NodeConsole({ ...this.#options, self, view, peers, buckets, routes });
     this.#closers.push(() => web.stop());
@@ -211,9 +222,10 @@ export class ClusterNode {
     const whole = new WholeClusterService({ ...this.#options, kv, view, peers });
     this.#closers.push(() => whole.stop());
     await whole.start();
-    this.#parts = { whole, web, kv, view, buckets, relay, router };
+    this.#components = { whole, web, kv, view, buckets, relay, router };
     this.#closers.push(() => closeAll(this.#controlClosers));
     await this.#takeRoles(kv, view, await packageVersion());
+
     const placer = new ReplicaPlacer(kv, systemClock, self);
     this.#closers.push(
       watchForDeadLeaders({ kv, view, self, clock: systemClock, log }),
@@ -238,7 +250,9 @@ export class ClusterNode {
     const { name, node } = this.#options.cluster;
     if (registry.nodes.get(node.name)?.id === node.id) return;
     throw new OperatingError('EPERM', `this machine is no longer node "${node.name}" of cluster "${name}"`, {
-      hint: `Run "ostraka cluster join ${name}" to join again, or "ostraka cluster leave ${name}" to forget the cluster.`,
+      hint:
+        `Run "ostraka cluster join ${name}" to join again, ` +
+        `or "ostraka cluster leave ${name}" to forget the cluster.`,
     });
   }
 
@@ -251,29 +265,40 @@ export class ClusterNode {
     }
   }
 
+  /** Returns what the other nodes should know about this one now. */
+  #aliveRecord(view: WatchedCluster, disk: SystemDisk, version: string): AliveRecord {
+    const record: AliveRecord = {
+      pid: process.pid,
+      version,
+      features: [...NODE_FEATURES],
+      endpoint: this.endpoint ?? null,
+      upToDate: this.#partitionsWhere((role) => role.upToDate),
+      replicas: this.#partitionsWhere((role) => role.hasReplica),
+    };
+    if (disk.full) record.full = true;
+    if (view.halted) {
+      const hasAllRoles = this.#growth !== undefined;
+      record.halted = hasAllRoles && this.#roles.every(({ halted }) => halted);
+    }
+    return record;
+  }
+
   async #takeRoles(kv: KeyValueStore, view: WatchedCluster, version: string): Promise<void> {
     const { cluster, keys, log } = this.#options;
     const self = cluster.node.name;
     const disk = new SystemDisk(this.#options.folders.state);
     this.#closers.push(repeatEvery(systemClock, MEMBER_CHECK_MS, () => disk.check()));
+
     const presence = new Presence({
       kv,
       name: self,
       leaseSeconds: view.registry.config.leaseSeconds,
-      describe: () => ({
-        pid: process.pid,
-        version,
-        features: [...NODE_FEATURES],
-        endpoint: this.endpoint ?? null,
-        upToDate: this.#roles.flatMap((role, partition) => (role.upToDate ? [partition] : [])),
-        replicas: this.#roles.flatMap((role, partition) => (role.hasReplica ? [partition] : [])),
-        ...(disk.full && { full: true }),
-        ...(view.halted && { halted: this.#growth !== undefined && this.#roles.every(({ halted }) => halted) }),
-      }),
+      describe: () => this.#aliveRecord(view, disk, version),
       log,
     });
     this.#closers.push(() => presence.close());
     view.ownObstacle = (partition) => presence.failure ?? this.#roles[partition]?.obstacle;
+
     // A daemon that is starting should have the processors to itself.
     const isWanted = (): boolean =>
       !view.halted &&
@@ -281,7 +306,10 @@ export class ClusterNode {
       this.#roles.every(({ follows, serves }) => follows || serves);
     const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
     this.#closers.push(() => standby.close());
-    this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
+    this.#closers.push(async () => {
+      await Promise.all(this.#roles.map((role) => role.stop()));
+    });
+
     const mayStandIn = (): boolean =>
       !disk.full && this.#roles.filter((role) => role.loadsAsStandIn).length < STAND_IN_LOADS_MAX;
     const round = (): Promise<void> =>
@@ -304,26 +332,31 @@ export class ClusterNode {
       const pool = this.#poolOf(partition);
       if (partition >= view.partitions) {
         // An etcd that was rolled back may have forgotten a partition, whose replica must still be saved.
-        if (!view.halted || (await findDefinition(folders, pool))?.cluster?.name !== cluster.name) return;
+        if (!view.halted) return;
+        const forgotten = await findDefinition(folders, pool);
+        if (forgotten?.cluster?.name !== cluster.name) return;
       } else if (partition === this.#controls.length) {
         await this.#openControl(kv, partition);
       }
-      const own = async (): Promise<PartitionOnNode> => ({
+
+      const partitionOnNode = async (): Promise<PartitionOnNode> => ({
         folders,
         kv,
         log,
         keys: partitionKeys(keys, partition),
         definition: await readDefinition(folders, pool),
       });
+      const definition = await readDefinition(folders, pool);
+      const hasReplica = await hasPartitionReplica(folders, definition).catch(ignoreFailure);
       const replica = new Replica({
         folders,
         pool,
         log,
         // If the folder cannot be read, the attempt to follow reports that.
-        exists: (await hasPartitionReplica(folders, await readDefinition(folders, pool)).catch(ignoreFailure)) ?? true,
-        delete: async (isUnneeded) => deletePartitionReplica(await own(), isUnneeded),
-        follow: async () => followPartition(await own()),
-        save: async (signal) => saveReplica(await own(), signal),
+        exists: hasReplica ?? true,
+        delete: async (isUnneeded) => deletePartitionReplica(await partitionOnNode(), isUnneeded),
+        follow: async () => followPartition(await partitionOnNode()),
+        save: async (signal) => saveReplica(await partitionOnNode(), signal),
       });
       this.#roles.push(new PartitionRole({ ...shared, partition, pool, replica }));
     }
@@ -332,14 +365,17 @@ export class ClusterNode {
   async #openControl(kv: KeyValueStore, partition: number): Promise<void> {
     const { folders, cluster, log } = this.#options;
     // A further etcd that is down or empty must not keep the node from serving the other partitions.
-    const known = (await kv.logEtcds?.of(partition)) && (await findDefinition(folders, this.#poolOf(partition)));
+    const logEtcd = await kv.logEtcds?.of(partition);
+    const known = logEtcd === undefined ? undefined : await findDefinition(folders, this.#poolOf(partition));
     const definition =
       known?.cluster?.name === cluster.name ? known : await updateDefinition(folders, kv, cluster, partition);
+
     const paths = poolPaths(folders, definition.name);
     await writePid(folders, definition.name);
     const control = await ControlServer.open(paths.socket, operations, (call) => this.#handle(partition, call));
     this.#controls.push(control);
     await linkSocket(folders, definition).catch(ignoreFailure);
+
     const stopChecks = stayReachable(control, folders, definition.name, log);
     this.#controlClosers.push(async () => {
       stopChecks();
@@ -351,10 +387,14 @@ export class ClusterNode {
 
   async #updateDefinitions(): Promise<void> {
     const { folders, cluster } = this.#options;
-    const { kv, view } = must(this.#parts, 'the node is running');
+    const { kv, view } = must(this.#components, 'the node is running');
     for (const partition of partitionsOf(view)) {
       await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
     }
+  }
+
+  #partitionsWhere(test: (role: PartitionRole) => boolean): number[] {
+    return this.#roles.flatMap((role, partition) => (test(role) ? [partition] : []));
   }
 
   #poolOf(partition: number): string {
@@ -363,20 +403,23 @@ export class ClusterNode {
 
   /** @param asked the partition on whose socket the request arrived */
   async #handle(asked: number, call: Call): Promise<unknown> {
-    const { view, buckets } = must(this.#parts, 'the node is running');
+    const { view, buckets } = must(this.#components, 'the node is running');
     const { operation, request } = call;
     if (this.#stopping && operation.whileStopping !== true) {
       throw new OperatingError('ECONNRESET', 'the node is shutting down');
     }
     if (operation.on === 'service') {
       const run = (): unknown => operation.run(this.#service(asked), request, call);
-      return !isChange(call) || operation.audit?.byLeader === true ? run() : this.#audited(call, run);
+      const isAuditedHere = isChange(call) && operation.audit?.byLeader !== true;
+      return isAuditedHere ? this.#audited(call, run) : run();
     }
+
     const ask: AskLeader = (partition, work) => this.#askLeader(partition, call, work);
     if (operation.route === 'stores') {
       return changeStores(request, asked, view, ask).finally(() => this.#updateDefinitions());
     }
-    return ask((await partitionOf(call, buckets)) ?? asked, (leader) => leader.forward(request));
+    const owner = await partitionOf(call, buckets);
+    return ask(owner ?? asked, (leader) => leader.forward(request));
   }
 
   /**
@@ -384,7 +427,8 @@ export class ClusterNode {
    * the request
    */
   async #askLeader<T>(partition: number, origin: Origin, work: (leader: ControlClient) => Promise<T>): Promise<T> {
-    const leader = await must(this.#parts, 'the node is running').relay.clientOf(partition, origin);
+    const { relay } = must(this.#components, 'the node is running');
+    const leader = await relay.clientOf(partition, origin);
     try {
       return await work(leader);
     } catch (error) {
@@ -398,15 +442,19 @@ export class ClusterNode {
   }
 
   #service(asked: number): Service {
-    const { kv, view, router, web, whole } = must(this.#parts, 'the node is running');
+    const { kv, view, router, web, whole } = must(this.#components, 'the node is running');
     return {
-      status: async (origin) => ({
-        ...(await this.#withMount(asked, await this.#statusOf(asked, view, origin))),
-        daemon_pid: process.pid,
-        s3: router.report,
-        console: web.report,
-        cluster: this.#placeOf(asked, view),
-      }),
+      status: async (origin) => {
+        const ofLeader = await this.#statusOf(asked, view, origin);
+        const report = await this.#withMount(asked, ofLeader);
+        return {
+          ...report,
+          daemon_pid: process.pid,
+          s3: router.report,
+          console: web.report,
+          cluster: this.#placeOf(asked, view),
+        };
+      },
       writers: async () => ({
         mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'),
         paths: [],
@@ -433,10 +481,8 @@ export class ClusterNode {
     const { folders, cluster, keys, log } = this.#options;
     const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
     const cipher = cipherFor('audit', { keys, random: systemRandom });
-    return new ControlAudit(new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher)).run(
-      call,
-      action,
-    );
+    const adminLog = new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher);
+    return new ControlAudit(adminLog).run(call, action);
   }
 
   #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
@@ -465,9 +511,9 @@ export class ClusterNode {
   /** Adds this node's mount of the partition to the leader's status. */
   async #withMount(partition: number, report: StatusReport): Promise<StatusReport> {
     const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition), 'status');
-    return mountpoint === null
-      ? report
-      : { ...report, mountpoint, state: report.state === 'read-only' ? 'read-only' : 'mounted' };
+    if (mountpoint === null) return report;
+    const state = report.state === 'read-only' ? 'read-only' : 'mounted';
+    return { ...report, mountpoint, state };
   }
 
   #stopProgress(): StopProgress {

@@ -1,4 +1,4 @@
-/** The daemon of a partition that this node leads, as a child process (../partition-main.ts). */
+/** The daemon of a partition that this node leads, as a child process (daemon/partition-main.ts). */
 import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
 import { closeSync } from 'node:fs';
 import * as v from 'valibot';
@@ -34,32 +34,34 @@ export class LeaderProcess {
 
   constructor({ keys, silenceMs }: LeaderProcessOptions) {
     const [program = '', ...words] = daemonCommand('partition-main.js');
-    const key = keys && createKeyDescriptor(keys);
+    const key = keys === undefined ? undefined : createKeyDescriptor(keys);
     const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', 'ipc'];
-    const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(stdio.push(key) - 1) };
+    const passed: NodeJS.ProcessEnv = {};
+    if (key !== undefined) {
+      passed[KEY_DESCRIPTOR] = String(stdio.length);
+      stdio.push(key);
+    }
     const child = spawn(program, words, { stdio, env: { ...daemonEnvironment(), ...passed } });
     this.#child = child;
     if (key !== undefined) closeSync(key);
+
     const stopWatching = repeatEvery(systemClock, HEARTBEAT_MS, () => {
       this.#silentMs += HEARTBEAT_MS;
       if (this.#hangs(silenceMs)) this.kill();
     });
+
     this.ended = new Promise<string | undefined>((resolve) => {
       child.on('error', (error) => {
         if (child.pid === undefined) resolve(asOperatingError(error).message);
       });
       child.once('exit', (code, signal) => {
-        const how = this.#hangs(silenceMs)
-          ? 'it did not respond'
-          : signal === null
-            ? `it exited with status ${code}`
-            : `it was killed by ${signal}`;
-        resolve(code === 0 ? undefined : (this.#failure?.message ?? how));
+        resolve(this.#causeOfExit(code, signal, silenceMs));
       });
     }).finally(stopWatching);
+
     this.started = new Promise((resolve) => {
       child.on('message', (raw) => {
-        this.#hear(raw);
+        this.#receive(raw);
         if (this.#serves) resolve(true);
       });
       void this.ended.then(() => resolve(false));
@@ -89,11 +91,19 @@ export class LeaderProcess {
     this.#child.kill('SIGKILL');
   }
 
-  #hangs(silenceMs: number): boolean {
-    return this.#silentMs > (this.#serves ? silenceMs : Math.max(silenceMs, START_SILENCE_MS));
+  #causeOfExit(code: number | null, signal: NodeJS.Signals | null, silenceMs: number): string | undefined {
+    if (code === 0) return undefined;
+    if (this.#failure !== undefined) return this.#failure.message;
+    if (this.#hangs(silenceMs)) return 'it did not respond';
+    return signal === null ? `it exited with status ${code}` : `it was killed by ${signal}`;
   }
 
-  #hear(raw: unknown): void {
+  #hangs(silenceMs: number): boolean {
+    const limitMs = this.#serves ? silenceMs : Math.max(silenceMs, START_SILENCE_MS);
+    return this.#silentMs > limitMs;
+  }
+
+  #receive(raw: unknown): void {
     const message = v.safeParse(partitionMessageSchema, raw);
     if (!message.success) return;
     this.#silentMs = 0;

@@ -38,10 +38,14 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
   checkPoolName(name);
   checkPoolName(partitionName(name, partitions - 1));
   if ((await findRegistry(kv)) !== undefined) throw clusterExists(name);
+
   const warnings = await tryEtcd(kv);
   const secrets = await wanted.secrets?.();
-  warnings.push(...(await tryStores(disks.map(({ address }) => address))));
-  const encryption = secrets && { secrets, clusterKeys: new PoolKeys(systemRandom.bytes(KEY_BYTES)) };
+  const storeWarnings = await tryStores(disks.map(({ address }) => address));
+  warnings.push(...storeWarnings);
+
+  const encryption =
+    secrets === undefined ? undefined : { secrets, clusterKeys: new PoolKeys(systemRandom.bytes(KEY_BYTES)) };
   const created: number[] = [];
   try {
     for (const partition of partitionsOf(wanted)) {
@@ -53,6 +57,7 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
     for (const partition of created) await abandonPartition({ kv, name, partition }).catch(ignoreFailure);
     throw error;
   }
+
   await createConfig(kv, { name, partitions, leaseSeconds, encrypted: encryption !== undefined }, systemRandom);
   return warnings;
 }
@@ -74,15 +79,20 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
   await checkEtcdVersion(kv);
   for (const partition of partitionsOf(config)) {
     const present = await findDefinition(folders, partitionName(cluster, partition));
-    if (present !== undefined) checkSamePool(present, (await readPartition(kv, cluster, partition)).definition);
+    if (present === undefined) continue;
+    const { definition } = await readPartition(kv, cluster, partition);
+    checkSamePool(present, definition);
   }
+
   await withStoppedNode(folders, cluster, async () => {
-    const earlier = (await findDefinition(folders, cluster))?.cluster?.node;
+    const definition = await findDefinition(folders, cluster);
+    const earlier = definition?.cluster?.node;
     if (earlier !== undefined && earlier.name !== name) {
       throw new OperatingError('EEXIST', `this machine has already joined as node "${earlier.name}"`, {
         hint: `Give --node ${earlier.name}, or leave first: ostraka cluster leave ${cluster}`,
       });
     }
+
     const id = earlier?.id ?? newUuid(systemRandom);
     await registerNode(kv, name, { id, ...address, features: [...NODE_FEATURES] });
     const settings = { name: cluster, partition: 0, etcd, node: { name, id, listen } };
@@ -97,8 +107,10 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
 export async function forgetCluster(folders: Folders, cluster: string, keepsReplicas: boolean): Promise<void> {
   await withStoppedNode(folders, cluster, async () => {
     // The definition of partition 0 goes last, so that an interrupted command can be repeated.
-    for (const pool of (await definedPools(folders)).toReversed()) {
-      if ((await findDefinition(folders, pool).catch(ignoreFailure))?.cluster?.name !== cluster) continue;
+    const pools = await definedPools(folders);
+    for (const pool of pools.toReversed()) {
+      const definition = await findDefinition(folders, pool).catch(ignoreFailure);
+      if (definition?.cluster?.name !== cluster) continue;
       if (!keepsReplicas) await rm(poolPaths(folders, pool).working, { recursive: true, force: true });
       await rm(definitionPath(folders, pool));
     }

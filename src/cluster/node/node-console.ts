@@ -25,7 +25,7 @@ export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOpt
 export class NodeConsole extends ConsoleRunner<S3Server> {
   readonly #options: NodeConsoleOptions;
   /** When a health check first found that no partition has a leader. */
-  #leaderlessMs: number | undefined;
+  #leaderlessSinceMs: number | undefined;
 
   constructor(options: NodeConsoleOptions) {
     super(options, (settings) => this.#listen(settings));
@@ -47,8 +47,9 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
     const { view, routes } = this.#options;
     const nowMs = systemClock.monotonicMs();
     const isLed = partitionsOf(view).some((partition) => view.leaderOf(partition) !== undefined);
-    this.#leaderlessMs = isLed ? undefined : (this.#leaderlessMs ?? nowMs);
-    return routes() && view.failure === undefined && nowMs - (this.#leaderlessMs ?? nowMs) < NO_LEADER_MS;
+    this.#leaderlessSinceMs = isLed ? undefined : (this.#leaderlessSinceMs ?? nowMs);
+    const leaderlessForMs = nowMs - (this.#leaderlessSinceMs ?? nowMs);
+    return routes() && view.failure === undefined && leaderlessForMs < NO_LEADER_MS;
   }
 
   async #listen(settings: ConsoleSettings): Promise<S3Server> {
@@ -58,21 +59,28 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
       import('../../frontend/console/screen.js'),
       import('./node-metrics.js'),
     ]);
+
     const metrics = new NodeMetrics({ name: definition.name, self, view, peers });
     const backend = {
       metrics: () => metrics.render(),
       isServing: () => Promise.resolve(this.#isServing()),
       metricsTokenSha256: () => this.settings?.metricsTokenSha256,
     };
+
     const names = [settings.host, ...hostNamesOf(settings)];
     const { host, port, tls, trustedProxies } = settings;
-    const environment = { peers, buckets, limits: HTTP_LIMITS, clock: systemClock, random: systemRandom, log };
+
     return startRouter({
       host,
       port,
       tls,
       trustedProxies,
-      ...environment,
+      peers,
+      buckets,
+      limits: HTTP_LIMITS,
+      clock: systemClock,
+      random: systemRandom,
+      log,
       console: (request) => screenRequest(request, names, backend),
     });
   }

@@ -17,11 +17,13 @@ export interface NodeMetricsSources {
 type Rendered = Awaited<ReturnType<Scrape['render']>>;
 
 /** Joins several scrapes. Prometheus wants all series of a metric together, after one description. */
-function join(texts: readonly string[]): string {
+function joinScrapes(texts: readonly string[]): string {
   const families = new Map<string, string[]>();
   for (const family of texts.flatMap((text) => text.trim().split('\n\n'))) {
     const [help = '', type = '', ...series] = family.split('\n');
-    if (type !== '') families.set(type, [...(families.get(type) ?? [help, type]), ...series]);
+    if (type === '') continue;
+    const earlierLines = families.get(type) ?? [help, type];
+    families.set(type, [...earlierLines, ...series]);
   }
   return [...families.values()].map((lines) => `${lines.join('\n')}\n`).join('\n');
 }
@@ -44,6 +46,7 @@ export class NodeMetrics {
     const leads = (partition: number): boolean => view.leaderOf(partition)?.name === self;
     const perPartition = (value: (partition: number) => boolean): Series[] =>
       partitions.map((partition) => [{ partition }, value(partition)]);
+
     const scrape = new Scrape(name);
     scrape.gauge('cluster_etcd_reachable', 'Whether this node reaches a majority of etcd.', view.failure === undefined);
     // Without etcd, the node knows only what was true earlier (I8).
@@ -57,11 +60,12 @@ export class NodeMetrics {
       );
       scrape.gauge('cluster_partition_leader', 'Whether this node leads a partition.', perPartition(leads));
     }
+
     const own = await scrape.render();
     const led = await Promise.all(
       partitions.filter(leads).map((partition) => this.#ofPartition(partition).catch(orElse(''))),
     );
-    return { ...own, text: join([own.text, ...led]) };
+    return { ...own, text: joinScrapes([own.text, ...led]) };
   }
 
   async #ofPartition(partition: number): Promise<string> {

@@ -40,7 +40,7 @@ export interface NodeMountOptions extends Pick<NodeDependencies, 'folders' | 'cl
 }
 
 const mountOperation = declaring<NodeMount, object>({});
-const place = {
+const answersWithMountpoint = {
   access: 'token',
   changes: false,
   request: {},
@@ -55,13 +55,13 @@ const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
   mountOperation({
     name: 'status',
     summary: 'Say where the mount is',
-    ...place,
+    ...answersWithMountpoint,
     run: async (mount) => ({ mountpoint: await mount.place() }),
   }),
   mountOperation({
     name: 'writers',
     summary: 'Write dirty pages back',
-    ...place,
+    ...answersWithMountpoint,
     run: (mount) => mount.writeBack().then(() => ({ mountpoint: null })),
   }),
   mountOperation({
@@ -91,7 +91,8 @@ export class NodeMount {
   async start(): Promise<{ readonly ended: Promise<void> }> {
     try {
       const { closed } = await this.#mount();
-      return { ended: closed.then(() => this.#stopping?.catch(ignoreFailure)).then(() => closeAll(this.#closers)) };
+      const ended = closed.then(() => this.#stopping?.catch(ignoreFailure)).then(() => closeAll(this.#closers));
+      return { ended };
     } catch (error) {
       await closeAll(this.#closers).catch(ignoreFailure);
       throw error;
@@ -109,11 +110,10 @@ export class NodeMount {
     const { folders, pool, cluster, mountpoint, mountOptions, log } = this.#options;
     const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, salvage } = mountOptions;
     if (binding !== 'channel' || salvage) {
-      throw new OperatingError(
-        'EINVAL',
-        `a partition of a cluster cannot be mounted with ${salvage ? 'salvage' : `binding=${binding}`}`,
-      );
+      const option = salvage ? 'salvage' : `binding=${binding}`;
+      throw new OperatingError('EINVAL', `a partition of a cluster cannot be mounted with ${option}`);
     }
+
     const lock = await takeLocalLock(folders, pool, 'mount').catch((error: unknown) => {
       if (!isErrno(error, 'EBUSY')) throw error;
       throw new OperatingError('EBUSY', `pool "${pool}" is already mounted on this node`, {
@@ -121,9 +121,10 @@ export class NodeMount {
       });
     });
     this.#closers.push(() => lock.close());
+
     const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
     this.#closers.push(() => kv.close());
-    const view = await this.#patiently(() => watchCluster(kv, systemClock));
+    const view = await this.#retryIfUnattended(() => watchCluster(kv, systemClock));
     this.#closers.push(() => view.close());
     const peers = this.#peersOf(view);
     const namespace = new RemoteNamespace(
@@ -131,10 +132,16 @@ export class NodeMount {
     );
     this.#closers.push(() => peers.close());
     // This fails sooner than a call of the mount would, and says why.
-    await this.#patiently(async () => (await peers.connect(cluster.partition, FILES_SERVICE)).destroy());
-    if (!(await this.#patiently(() => namespace.isWritable())) && !readOnly) {
-      this.readOnlyReason = `node "${view.leaderOf(cluster.partition)?.name ?? '?'}" leads it; the mount accepts changes whenever this node does`;
+    await this.#retryIfUnattended(async () => {
+      const socket = await peers.connect(cluster.partition, FILES_SERVICE);
+      socket.destroy();
+    });
+    const isWritable = await this.#retryIfUnattended(() => namespace.isWritable());
+    if (!isWritable && !readOnly) {
+      const leader = view.leaderOf(cluster.partition)?.name ?? '?';
+      this.readOnlyReason = `node "${leader}" leads it; the mount accepts changes whenever this node does`;
     }
+
     await cleanStaleMount(mountpoint).catch(orElse(0));
     const describe = namespace.describe.bind(namespace);
     await ensureFolder(folders.run, true);
@@ -142,10 +149,16 @@ export class NodeMount {
       call.operation.run(this, call.request, call),
     );
     this.#closers.push(() => control.close());
-    const flags = { readOnly, noExec, noAtime, setId, devices, idMap, ...(allowOther !== undefined && { allowOther }) };
+
     // Every request waits for the network, so polling for the next one would only take time from the leader.
     const mount = await mountFuse({
-      ...flags,
+      readOnly,
+      noExec,
+      noAtime,
+      setId,
+      devices,
+      idMap,
+      ...(allowOther !== undefined && { allowOther }),
       mountpoint,
       namespace,
       describe,
@@ -176,7 +189,7 @@ export class NodeMount {
     });
   }
 
-  #patiently<T>(attempt: () => Promise<T>): Promise<T> {
+  #retryIfUnattended<T>(attempt: () => Promise<T>): Promise<T> {
     const mayPass = (error: unknown): boolean =>
       !this.#options.attended && (isErrno(error, 'ENOTCONN') || isErrno(error, 'EIO'));
     return retry(systemClock, steady(RETRY_MS), attempt, mayPass);
@@ -202,10 +215,13 @@ export class NodeMount {
     } catch (error) {
       if (!lazy || !isErrno(error, 'EBUSY')) throw error;
     }
-    const within = (work: Promise<void>): Promise<unknown> =>
+
+    const withinLimit = (work: Promise<void>): Promise<unknown> =>
       Promise.race([work, systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late')]);
-    if ((await within(mount.unmount({ lazy: true }))) !== 'late') return;
-    await within(this.writeBack());
+    const outcome = await withinLimit(mount.unmount({ lazy: true }));
+    if (outcome !== 'late') return;
+
+    await withinLimit(this.writeBack());
     this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', {
       mountpoint: mount.mountpoint,
     });

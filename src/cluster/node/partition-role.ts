@@ -11,7 +11,7 @@
  */
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { planLeaders } from '../registry/leader-plan.js';
 import { resign, type NodeSession } from '../registry/node-session.js';
 import { holdersOf, isRelieved, isUpToDate, lineOfSuccession } from '../registry/replica-plan.js';
@@ -110,15 +110,17 @@ export class PartitionRole {
 
   /** Why the partition's daemon last failed on this node, or why the node cannot follow the log. */
   get failure(): string | undefined {
-    return this.#serves
-      ? undefined
-      : (this.#options.replica.failure ?? (this.#hasRested(this.#restMs) ? undefined : this.#failure));
+    if (this.#serves) return undefined;
+    const { failure } = this.#options.replica;
+    if (failure !== undefined) return failure;
+    return this.#hasRested(this.#restMs) ? undefined : this.#failure;
   }
 
   /** Why the partition has not got this node as its leader. */
   get obstacle(): OperatingError | undefined {
+    if (this.#refusal !== undefined) return this.#refusal;
     const failure = this.#failure ?? this.#options.replica.failure;
-    return this.#refusal ?? (failure === undefined ? undefined : new OperatingError('EIO', `on this node, ${failure}`));
+    return failure === undefined ? undefined : new OperatingError('EIO', `on this node, ${failure}`);
   }
 
   /** The cluster is halted, and the stores have everything that this node's replica holds. */
@@ -145,7 +147,9 @@ export class PartitionRole {
   /** The replica may be deleted: this node is relieved, and another one serves the partition. */
   get #isUnneeded(): boolean {
     const { view, partition, self } = this.#options;
-    return this.#isRelieved && view.failure === undefined && (view.leaderOf(partition)?.name ?? self) !== self;
+    if (!this.#isRelieved || view.failure !== undefined) return false;
+    const leader = view.leaderOf(partition);
+    return leader !== undefined && leader.name !== self;
   }
 
   get #isActive(): boolean {
@@ -178,28 +182,43 @@ export class PartitionRole {
 
   /** Waits until the partition needs a replica on this node, and then follows it. */
   async #awaitNeed(): Promise<void> {
-    const { partition, self, view, mayStandIn } = this.#options;
+    const { partition, view } = this.#options;
     // When a whole cluster starts, the holders get the time of a lease to appear.
-    for (let vacantMs = -1000 * view.registry.config.leaseSeconds; this.#isActive; await systemClock.sleep(STEP_MS)) {
-      vacantMs = view.isTaken(partition) || view.failure !== undefined ? 0 : vacantMs + STEP_MS;
-      const rank = vacantMs > 0 ? lineOfSuccession(view.registry, partition).indexOf(self) : -1;
-      if (this.#isHolder || (rank >= 0 && vacantMs >= STAND_IN_MS * (2 ** rank - 1) && mayStandIn())) {
-        return this.#followAndLead();
-      }
+    let vacantMs = -1000 * view.registry.config.leaseSeconds;
+    while (this.#isActive) {
+      const isVacant = !view.isTaken(partition) && view.failure === undefined;
+      vacantMs = isVacant ? vacantMs + STEP_MS : 0;
+      if (this.#isHolder || this.#shouldStandIn(vacantMs)) return this.#followAndLead();
+      await systemClock.sleep(STEP_MS);
     }
+  }
+
+  /** Whether the nodes before this one in the line of succession have had their time, and this one has the capacity. */
+  #shouldStandIn(vacantMs: number): boolean {
+    const { partition, self, view, mayStandIn } = this.#options;
+    if (vacantMs <= 0) return false;
+    const rank = lineOfSuccession(view.registry, partition).indexOf(self);
+    if (rank < 0) return false;
+    const waitMs = STAND_IN_MS * (2 ** rank - 1);
+    return vacantMs >= waitMs && mayStandIn();
   }
 
   async #deleteReplica(): Promise<void> {
     const { replica, view } = this.#options;
-    const goesOn = (): boolean => replica.exists && this.#isActive && this.#isUnneeded;
+    const shouldDelete = (): boolean => replica.exists && this.#isActive && this.#isUnneeded;
     // A node that has just returned may be about to get the replica back.
-    for (let waitedMs = 0; waitedMs < SETTLE_MS; waitedMs += STEP_MS, await systemClock.sleep(STEP_MS)) {
-      if (!goesOn()) return;
+    for (let waitedMs = 0; waitedMs < SETTLE_MS; waitedMs += STEP_MS) {
+      if (!shouldDelete()) return;
+      await systemClock.sleep(STEP_MS);
     }
-    replica.delete(() => view.refresh().then(goesOn));
-    while (goesOn()) await systemClock.sleep(STEP_MS);
+
+    replica.delete(() => view.refresh().then(shouldDelete));
+    while (shouldDelete()) await systemClock.sleep(STEP_MS);
     await replica.release();
-    if (!replica.exists) this.#failure = this.#refusal = undefined;
+    if (!replica.exists) {
+      this.#failure = undefined;
+      this.#refusal = undefined;
+    }
   }
 
   async #halt(): Promise<void> {
@@ -211,28 +230,36 @@ export class PartitionRole {
 
   /** Resolves when this node has won the partition, or with undefined when it should no longer follow it. */
   async #awaitTerm(): Promise<Term | undefined> {
-    const { partition, self, kv, view, presence, replica } = this.#options;
-    for (let vacantMs = 0; this.#isActive && !this.#isUnneeded; await systemClock.sleep(STEP_MS)) {
+    const { partition, self, kv, view, presence } = this.#options;
+    let vacantMs = 0;
+    while (this.#isActive && !this.#isUnneeded) {
       const { session } = presence;
       const leader = view.registry.leaders.get(partition);
       vacantMs = leader === undefined ? vacantMs + STEP_MS : 0;
-      if (session === undefined || view.failure !== undefined) continue;
-      // An earlier process of this node left the key, or the answer to a campaign was lost.
-      if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreFailure);
-      if (leader !== undefined || !this.#hasRested(Math.min(this.#restMs, VACANT_REST_MS_MAX))) continue;
-      // A holder that returns meanwhile can serve sooner.
-      if (this.loadsAsStandIn) continue;
-      if (
-        planLeaders(view.registry)[partition] !== self &&
-        vacantMs < (replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS)
-      ) {
-        continue;
+
+      if (session !== undefined && view.failure === undefined) {
+        // An earlier process of this node left the key, or the answer to a campaign was lost.
+        if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreFailure);
+        if (leader === undefined && this.#shouldCampaign(vacantMs)) {
+          const outcome = await session.campaign(partition).catch(asOperatingError);
+          this.#refusal = outcome instanceof OperatingError ? outcome : undefined;
+          if (typeof outcome === 'number') return { session, revision: outcome };
+        }
       }
-      const outcome = await session.campaign(partition).catch(asOperatingError);
-      this.#refusal = outcome instanceof OperatingError ? outcome : undefined;
-      if (typeof outcome === 'number') return { session, revision: outcome };
+      await systemClock.sleep(STEP_MS);
     }
     return undefined;
+  }
+
+  /** @param vacantMs how long the partition has had no leader */
+  #shouldCampaign(vacantMs: number): boolean {
+    const { partition, self, view, replica } = this.#options;
+    if (!this.#hasRested(Math.min(this.#restMs, VACANT_REST_MS_MAX))) return false;
+    // A holder that returns meanwhile can serve sooner.
+    if (this.loadsAsStandIn) return false;
+    if (planLeaders(view.registry)[partition] === self) return true;
+    const deferMs = replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS;
+    return vacantMs >= deferMs;
   }
 
   async #lead(term: Term): Promise<void> {
@@ -243,7 +270,9 @@ export class PartitionRole {
     this.#serves = false;
     if (failure === undefined) log('info', `this node has handed partition ${partition} over`);
     else log('error', `this node no longer leads partition ${partition}: ${failure}`);
-    if (failure === undefined || systemClock.monotonicMs() - startMs > STABLE_MS) this.#restMs = 0;
+
+    const wasStable = systemClock.monotonicMs() - startMs > STABLE_MS;
+    if (failure === undefined || wasStable) this.#restMs = 0;
     if (failure !== undefined && !term.session.ended.aborted) {
       this.#restMs = Math.min(REST_MS.max, Math.max(REST_MS.first, REST_MS.factor * this.#restMs));
       this.#failedMs = systemClock.monotonicMs();
@@ -258,12 +287,14 @@ export class PartitionRole {
     const { pool, standby } = this.#options;
     const leaseEnded = 'its lease has ended';
     if (session.ended.aborted) return leaseEnded;
+
     const daemon = standby.take();
     daemon.assign({ pool, revision });
     const kill = (): void => daemon.kill();
     session.ended.addEventListener('abort', kill);
     const over = new AbortController();
     const supervising = this.#supervise({ session, revision }, daemon, over.signal);
+
     const failure = await daemon.ended;
     this.#serves = false;
     over.abort();
@@ -277,24 +308,35 @@ export class PartitionRole {
   async #supervise({ session, revision }: Term, daemon: LeaderProcess, over: AbortSignal): Promise<void> {
     const { partition, self, view } = this.#options;
     void daemon.started.then((started) => (this.#serves = started && !over.aborted));
-    for (let published = false, unwantedMs = 0; !over.aborted; await systemClock.sleep(STEP_MS)) {
+
+    let published = false;
+    let unwantedMs = 0;
+    while (!over.aborted) {
       if (!this.#serves) {
         if (this.#stopping) daemon.kill();
+        await systemClock.sleep(STEP_MS);
         continue;
       }
-      published ||= (await session.publish(partition, revision, daemon.pid).then(() => true, ignoreFailure)) ?? false;
+      if (!published) {
+        published = await session.publish(partition, revision, daemon.pid).then(() => true, orElse(false));
+      }
+
       const planned = planLeaders(view.registry)[partition] ?? self;
       const isAnnounced = isUpToDate(view.registry, self, partition) || this.#isRelieved || this.#options.disk.full;
       unwantedMs = planned === self || !isAnnounced ? 0 : unwantedMs + STEP_MS;
       // The next leader could not take the partition, because a full etcd refuses that as it has refused the
       // announcement.
       if (!published) unwantedMs = 0;
-      if (this.#stopping || unwantedMs >= (planned === view.registry.preferred.get(partition) ? STEP_MS : SETTLE_MS)) {
+      const isPreferred = planned === view.registry.preferred.get(partition);
+      const settleMs = isPreferred ? STEP_MS : SETTLE_MS;
+      if (this.#stopping || unwantedMs >= settleMs) {
         daemon.stop();
         return;
       }
+      await systemClock.sleep(STEP_MS);
     }
   }
 }
 
+/** It is a function, because TypeScript would assume that an earlier test of the signal still holds after an await. */
 const hasEnded = (session: NodeSession): boolean => session.ended.aborted;

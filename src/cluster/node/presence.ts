@@ -29,7 +29,10 @@ export class Presence {
 
   constructor(options: PresenceOptions) {
     this.#options = options;
-    this.#cancel = repeatEvery(systemClock, ROUND_MS, () => (this.#round = this.#keep()));
+    this.#cancel = repeatEvery(systemClock, ROUND_MS, () => {
+      this.#round = this.#announce();
+      return this.#round;
+    });
   }
 
   /** Undefined while the node has no lease. */
@@ -48,7 +51,7 @@ export class Presence {
     await this.#session?.close();
   }
 
-  async #keep(): Promise<void> {
+  async #announce(): Promise<void> {
     const { kv, name, leaseSeconds, describe, log } = this.#options;
     try {
       if (this.#session?.ended.aborted === true) {

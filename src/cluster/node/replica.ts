@@ -83,7 +83,8 @@ export class Replica {
   delete(isUnneeded: () => Promise<boolean>): void {
     const { pool, log } = this.#options;
     this.#start('deleted', async () => {
-      if (!(await this.#options.delete(isUnneeded))) {
+      const deleted = await this.#options.delete(isUnneeded);
+      if (!deleted) {
         throw new OperatingError('ECANCELED', 'the replica may still be needed');
       }
       this.#exists = false;
@@ -99,6 +100,7 @@ export class Replica {
     this.#saved = false;
   }
 
+  /** @param done completes the warning "the replica cannot be …" */
   #start(done: string, work: (released: AbortSignal) => Promise<void>): void {
     this.#released = new AbortController();
     this.#running = this.#run(done, work, this.#released.signal);
@@ -106,7 +108,7 @@ export class Replica {
 
   async #run(done: string, work: (released: AbortSignal) => Promise<void>, released: AbortSignal): Promise<void> {
     const { folders, pool, log } = this.#options;
-    for (; !released.aborted; await systemClock.sleep(RETRY_MS)) {
+    while (!released.aborted) {
       try {
         const lock = await takeLocalLock(folders, pool, 'replica');
         return await work(released).finally(() => lock.close());
@@ -117,6 +119,7 @@ export class Replica {
         }
         this.#failure = message;
       }
+      await systemClock.sleep(RETRY_MS);
     }
   }
 

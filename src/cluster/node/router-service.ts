@@ -23,12 +23,12 @@ export interface RouterServiceOptions
 export class RouterService extends S3Runner {
   readonly #options: RouterServiceOptions;
   readonly #transfers: TransferWorkers;
-  #changes = 0;
+  #changesInProgress = 0;
 
   constructor(options: RouterServiceOptions) {
     const { folders, definition, cluster, view, peers, buckets, log } = options;
     const complete = (own: S3Settings | undefined): S3Settings | undefined =>
-      own && withSharedSettings(own, view.registry);
+      own === undefined ? undefined : withSharedSettings(own, view.registry);
     const transfers = new TransferWorkers({
       workersMax: Math.min(Math.ceil(availableParallelism() / 2), TRANSFER_WORKERS_MAX),
       leads: (partition) => view.leaderOf(partition)?.name === cluster.node.name,
@@ -37,9 +37,13 @@ export class RouterService extends S3Runner {
       clock: systemClock,
       log,
     });
+
     super(options, {
       settings: complete(definition.s3),
-      read: async () => complete((await readDefinition(folders, definition.name)).s3),
+      read: async () => {
+        const { s3 } = await readDefinition(folders, definition.name);
+        return complete(s3);
+      },
       listen: (settings) =>
         startRouter({ ...settings, peers, buckets, transfers, clock: systemClock, random: systemRandom, log }),
     });
@@ -59,20 +63,20 @@ export class RouterService extends S3Runner {
   async change(settings: S3Settings | undefined): Promise<void> {
     const { kv, view } = this.#options;
     if (settings?.compat !== undefined) checkNodesKnow(await readRegistry(kv), 'minio-compat', '--compat minio');
-    this.#changes++;
+    this.#changesInProgress++;
     try {
       await this.configure(settings);
       if (settings !== undefined) await shareSettings(kv, settings);
       await view.refresh();
     } finally {
-      this.#changes--;
+      this.#changesInProgress--;
     }
   }
 
   /** Applies what has changed through another node. */
   async followCluster(): Promise<void> {
     const { settings } = this;
-    if (settings !== undefined && this.#changes === 0) {
+    if (settings !== undefined && this.#changesInProgress === 0) {
       await this.follow(() => withSharedSettings(settings, this.#options.view.registry));
     }
   }

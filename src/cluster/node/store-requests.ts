@@ -21,26 +21,23 @@ import { partitionAddress } from './partition/create-partition.js';
 export type AskLeader = <T>(partition: number, work: (leader: ControlClient) => Promise<T>) => Promise<T>;
 
 async function storesOf(ask: AskLeader, partition: number): Promise<readonly DiskReport[]> {
-  return (await ask(partition, (leader) => leader.request({ verb: 'status' }))).disks.filter(
-    ({ role }) => role === 'data',
-  );
+  const { disks } = await ask(partition, (leader) => leader.request({ verb: 'status' }));
+  return disks.filter(({ role }) => role === 'data');
 }
 
 /** Finds a store of a partition by its number, its id, or its address with or without the partition's prefix. */
 function findStore(stores: readonly DiskReport[], text: string): DiskReport {
-  const [only, other] = stores.filter(({ number, id, path }) =>
-    isStoreAddress(text)
-      ? storesOverlap(path, text)
-      : String(number) === text || (text.length >= 4 && id.startsWith(text)),
-  );
-  if (only !== undefined && other === undefined) return only;
-  throw new OperatingError(
-    only === undefined ? 'ENOENT' : 'EINVAL',
-    `"${text}" matches ${only === undefined ? 'no store' : 'several stores'} of the cluster`,
-    {
-      hint: 'Give the number that "ostraka disk list" shows.',
-    },
-  );
+  const matches = ({ number, id, path }: DiskReport): boolean => {
+    if (isStoreAddress(text)) return storesOverlap(path, text);
+    return String(number) === text || (text.length >= 4 && id.startsWith(text));
+  };
+  const [first, second] = stores.filter(matches);
+  const hint = 'Give the number that "ostraka disk list" shows.';
+  if (first === undefined) throw new OperatingError('ENOENT', `"${text}" matches no store of the cluster`, { hint });
+  if (second !== undefined) {
+    throw new OperatingError('EINVAL', `"${text}" matches several stores of the cluster`, { hint });
+  }
+  return first;
 }
 
 /** Resolves with the answer of the partition `named`. A store is `gone` only if it has left all partitions. */
@@ -59,25 +56,28 @@ export async function changeStores(
   }
   const old = typeof request.disk === 'string' ? findStore(await storesOf(ask, named), request.disk) : undefined;
   const apply = (partition: number, disk: DiskReport | undefined): Promise<unknown> =>
-    ask(partition, (leader) =>
-      leader.forward({
-        ...request,
-        ...(disk !== undefined && { disk: String(disk.number) }),
-        ...(added !== undefined && { directory: partitionAddress(added, partition, partitions) }),
-      }),
-    );
+    ask(partition, (leader) => {
+      let forwarded = request;
+      if (disk !== undefined) forwarded = { ...forwarded, disk: String(disk.number) };
+      if (added !== undefined) forwarded = { ...forwarded, directory: partitionAddress(added, partition, partitions) };
+      return leader.forward(forwarded);
+    });
+
   const answers: unknown[] = [];
-  const follow = async (partition: number): Promise<void> => {
+  const applyIfNeeded = async (partition: number): Promise<void> => {
     const stores = await storesOf(ask, partition);
     const at = (address: string): DiskReport[] => stores.filter(({ path }) => storesOverlap(path, address));
     // A store that was replaced in place shares its address with its successor, which has a higher number.
     const [disk] = old === undefined ? [] : at(siblingAddress(old.path, partition));
     const isAdded = added !== undefined && at(added).some((each) => each !== disk);
-    if (!isAdded && (old === undefined || disk !== undefined)) answers.push(await apply(partition, disk));
+    const isRemoved = old !== undefined && disk === undefined;
+    if (!isAdded && !isRemoved) answers.push(await apply(partition, disk));
   };
+
   for (const partition of partitionsOf({ partitions }).slice(1)) {
-    if (partition !== named) await follow(partition);
+    if (partition !== named) await applyIfNeeded(partition);
   }
+
   // A new partition gets the stores of partition 0, and would miss this change.
   await view.refresh();
   if (view.partitions > partitions || view.isTaken(partitions)) {
@@ -85,8 +85,10 @@ export async function changeStores(
       hint: 'Run the command again when that has finished.',
     });
   }
-  if (named !== 0) await follow(0);
+
+  if (named !== 0) await applyIfNeeded(0);
   const answer = (await apply(named, old)) as Partial<DiskAnswer>;
   if (answer.gone === undefined) return answer;
-  return { ...answer, gone: [answer, ...(answers as DiskAnswer[])].every(({ gone }) => gone) };
+  const isGoneElsewhere = (answers as DiskAnswer[]).every(({ gone }) => gone);
+  return { ...answer, gone: answer.gone && isGoneElsewhere };
 }

@@ -23,8 +23,9 @@ export class SystemDisk {
     try {
       await access(this.folder, constants.W_OK);
       const { blocks, bavail, bsize } = await statfs(this.folder);
+      const neededBytes = this.#full ? FREE_BYTES.usable : FREE_BYTES.full;
       // Some file systems report no size.
-      this.#full = blocks > 0 && bavail * bsize < (this.#full ? FREE_BYTES.usable : FREE_BYTES.full);
+      this.#full = blocks > 0 && bavail * bsize < neededBytes;
     } catch (thrown) {
       if (isErrno(thrown, 'EROFS')) this.#full = true;
       else ignoreFailure(thrown);

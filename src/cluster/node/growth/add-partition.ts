@@ -71,6 +71,7 @@ function membershipLike({ members: all, k, m, lastNumber }: Membership, name: st
   if (draining !== undefined) {
     refuse('EBUSY', `store ${draining.number} is being drained`, 'Remove it or cancel the drain first.');
   }
+
   const members = all
     .filter(({ state }) => state === 'active')
     .map((member) => ({
@@ -97,8 +98,10 @@ function membershipLike({ members: all, k, m, lastNumber }: Membership, name: st
 async function chooseEtcd({ kv, partition, logEtcd }: AddedPartition, leadership: Leadership): Promise<void> {
   checkCluster(await readRegistry(kv), partition);
   if (logEtcd !== undefined) {
-    const own = namedLogEtcd(await kv.logEtcds?.all(), logEtcd).kv;
-    if (((await findHead(own, partition))?.epoch ?? 0) > 0) {
+    const logEtcds = await kv.logEtcds?.all();
+    const own = namedLogEtcd(logEtcds, logEtcd).kv;
+    const head = await findHead(own, partition);
+    if (head !== undefined && head.epoch > 0) {
       refuse(
         'EEXIST',
         `etcd "${logEtcd}" already holds a partition ${partition} of a cluster of this name`,
@@ -115,12 +118,12 @@ async function create(options: AddedPartition, leadership: Leadership): Promise<
   const registry = await readRegistry(kv);
   checkCluster(registry, partition);
   const { name, leaseSeconds } = registry.config;
-  const readFirst = async (): Promise<Membership> => (await readPartition(kv, name, 0)).membership;
-  const first = await readFirst();
+  const { membership: first } = await readPartition(kv, name, 0);
   const membership = membershipLike(first, name, partition);
   const stores = dataPlaces(membership.members);
   const connect = fencedStores(options.connect ?? connectS3, leadership, systemClock);
   const write: GuardedWrite = (...request) => leadership.transact(...request);
+
   for (const address of stores) {
     if (await holdsPartition(connect, address)) {
       refuse(
@@ -130,24 +133,29 @@ async function create(options: AddedPartition, leadership: Leadership): Promise<
       );
     }
   }
+
   for (const address of stores) await eraseCatalog(connect, address);
   const prefix = partitionPrefix(partition);
   await write([{ delete: prefix, end: prefixEnd(prefix) }]);
+
   const wanted = { ...options, name, leaseSeconds, connect, partitions: partition + 1 };
   await writePartition(wanted, membership, write);
-  if (JSON.stringify((await readFirst()).members) !== JSON.stringify(first.members)) {
+
+  const { membership: firstNow } = await readPartition(kv, name, 0);
+  if (JSON.stringify(firstNow.members) !== JSON.stringify(first.members)) {
     refuse('EBUSY', 'the stores of the cluster have changed meanwhile', 'Run the command again.');
   }
   checkCluster(await readRegistry(kv), partition);
-  const fields = {
-    partitions: partition + 1,
-    ...(options.logEtcd !== undefined && { version: CONFIG_VERSION.severalEtcds }),
-  };
+  const partitions = partition + 1;
+  const fields = options.logEtcd === undefined ? { partitions } : { partitions, version: CONFIG_VERSION.severalEtcds };
   await changeConfig(write, fields, [{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
-  await clearMarks(objectOpener(withWitness(wanted, connect, write)), membership).catch(ignoreFailure);
+  const opener = objectOpener(withWitness(wanted, connect, write));
+  await clearMarks(opener, membership).catch(ignoreFailure);
+
   if (stores.every((address) => parseStoreAddress(address).sizeBytes === undefined)) return [];
   return [
-    'a new partition may use as much of a store as partition 0, so all of them together may exceed the "size" in its address.',
+    'a new partition may use as much of a store as partition 0, ' +
+      'so all of them together may exceed the "size" in its address.',
   ];
 }
 
@@ -158,20 +166,22 @@ async function create(options: AddedPartition, leadership: Leadership): Promise<
  */
 export async function addPartition(options: AddedPartition): Promise<string[]> {
   const { kv, partition } = options;
-  const { leaseSeconds } = (await readRegistry(kv)).config;
+  const { config } = await readRegistry(kv);
+  const { leaseSeconds } = config;
   const session = await NodeSession.begin(kv, systemClock, COMMAND_AS_LEADER, leaseSeconds);
   try {
-    for (
-      let waitedMs = 0;
-      waitedMs < 1000 * leaseSeconds + LEASE_MARGIN_MS;
-      waitedMs += POLL_MS, await systemClock.sleep(POLL_MS)
-    ) {
+    const limitMs = 1000 * leaseSeconds + LEASE_MARGIN_MS;
+    for (let waitedMs = 0; waitedMs < limitMs; waitedMs += POLL_MS) {
       checkCluster(await readRegistry(kv), partition);
       const revision = await session.campaign(partition);
-      if (revision === undefined) continue;
+      if (revision === undefined) {
+        await systemClock.sleep(POLL_MS);
+        continue;
+      }
+
       const won = { kv, partition, revision, clock: systemClock };
-      const inFirst = fencedLeadership(won);
-      await chooseEtcd(options, inFirst).finally(() => inFirst.close());
+      const inFirstEtcd = fencedLeadership(won);
+      await chooseEtcd(options, inFirstEtcd).finally(() => inFirstEtcd.close());
       const leadership = await openLeadership(won);
       return await create(options, leadership).finally(() => leadership.close());
     }

@@ -13,6 +13,7 @@ const TRIAL_OPERATIONS = 100;
 /** @throws OperatingError ENOTSUP if a member of etcd is too old */
 export async function checkEtcdVersion(kv: KeyValueStore): Promise<void> {
   for (const { url, version } of await kv.endpoints()) {
+    // A member whose version is unknown passes.
     const [major = Infinity, minor = Infinity] = version?.split('.').map(Number) ?? [];
     if (major < ETCD_VERSION_MIN.major || (major === ETCD_VERSION_MIN.major && minor < ETCD_VERSION_MIN.minor)) {
       throw new OperatingError(

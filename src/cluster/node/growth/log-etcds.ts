@@ -25,7 +25,8 @@ function unguarded(kv: KeyValueStore): Leadership['transact'] {
  * @throws OperatingError EINVAL if the members belong to the wrong etcd; the errors of `tryEtcd`
  */
 export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: WantedEtcd): Promise<string[]> {
-  const published = (await findRegistry(kv))?.config.partitions ?? 0;
+  const registry = await findRegistry(kv);
+  const published = registry?.config.partitions ?? 0;
   const client = must(kv.logEtcds, 'it is the client of a cluster').connect(endpoints);
   try {
     const { values } = await client.transact(
@@ -34,15 +35,18 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
     );
     const [configs = [], fences = []] = values;
     const held = fences.map(({ key }) => Number(key.slice(FENCES_PREFIX.length)));
-    if (configs.length > 0 && held.length === 0 && !lost) {
+    const isFirstEtcd = configs.length > 0 && held.length === 0;
+    if (isFirstEtcd && !lost) {
       refuse('EINVAL', 'these members belong to the first etcd of a cluster of this name');
     }
+
     const warnings = await tryEtcd(client);
     await changeLogEtcds(unguarded(kv), (records) => {
       const known = records.find((each) => each.name === name);
       if (known === undefined && records.length >= LOG_ETCDS_MAX) {
         refuse('ENOSPC', `a cluster has at most ${LOG_ETCDS_MAX} further etcds`);
       }
+
       const lacking = known?.partitions.find((each) => each < published && !held.includes(each));
       if (lacking !== undefined && !lost) {
         refuse(
@@ -51,6 +55,7 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
           `If etcd "${name}" is lost for good, add --lost.`,
         );
       }
+
       // A recovery can use the logs of partitions that the first etcd has forgotten.
       const forgotten = held.filter((each) => each >= published && logEtcdOf(records, each) === undefined);
       const record = {
@@ -59,7 +64,8 @@ export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: W
         endpoints: [...endpoints],
         partitions: [...(known?.partitions ?? []), ...forgotten],
       };
-      return known === undefined ? [...records, record] : records.map((each) => (each === known ? record : each));
+      if (known === undefined) return [...records, record];
+      return records.map((each) => (each === known ? record : each));
     });
     return warnings;
   } finally {

@@ -40,32 +40,54 @@ async function read(
     if (value === undefined) tx.delete(settingsRevisionKey());
     else tx.put(settingsRevisionKey(), value);
   });
+
   const quotas = [...namespace.metadataStore.ownerQuotas.rows];
   const { defined } = namespace.classes;
+  // A new pool would delete idle uploads, which a cluster from an earlier release keeps.
+  const settings = { uploadExpiryDays: defaultSettings.uploadExpiryDays, ...settingsStore.stored };
+  const groups = new Map(diskSet.membership.members.map(({ number }) => [number, defined.groupOf(number)]));
+  const classes = defined.areUsed ? defined.all() : [];
+  const limits = new Map(
+    quotas.map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, { bytesMax, inodesMax }]),
+  );
+  const targets = namespace.outbox
+    .targets()
+    .map(({ name, kind, address, destination, buckets, backlogMax, generation, access }) => ({
+      name,
+      kind,
+      address,
+      destination,
+      buckets,
+      backlogMax,
+      generation,
+      access: secrets.open(access),
+      dropped: 0,
+      failed: 0,
+    }));
+
+  const allBackups = await new Definitions(index, secrets).all();
+  const backups = allBackups.filter(({ whole, target }) => whole !== undefined && target.sealed === undefined);
+  const schedule = withSchedule ? await index.get(scheduleKey()) : undefined;
+  return { settings, groups, classes, quotas: limits, targets, backups, schedule };
+}
+
+/** Returns a new partition's part of a backup of the whole cluster, without the history of partition 0. */
+function backupFor(partition: number, backup: Backup): Backup {
+  const whole = backup.whole ?? '';
   return {
-    // A new pool would delete idle uploads, which a cluster from an earlier release keeps.
-    settings: { uploadExpiryDays: defaultSettings.uploadExpiryDays, ...settingsStore.stored },
-    groups: new Map(diskSet.membership.members.map(({ number }) => [number, defined.groupOf(number)])),
-    classes: defined.areUsed ? defined.all() : [],
-    quotas: new Map(quotas.map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, { bytesMax, inodesMax }])),
-    targets: namespace.outbox
-      .targets()
-      .map(({ name, kind, address, destination, buckets, backlogMax, generation, access }) => ({
-        name,
-        kind,
-        address,
-        destination,
-        buckets,
-        backlogMax,
-        generation,
-        access: secrets.open(access),
-        dropped: 0,
-        failed: 0,
-      })),
-    backups: (await new Definitions(index, secrets).all()).filter(
-      ({ whole, target }) => whole !== undefined && target.sealed === undefined,
-    ),
-    schedule: withSchedule ? await index.get(scheduleKey()) : undefined,
+    name: backup.name,
+    whole,
+    path: backup.path,
+    everySeconds: backup.everySeconds,
+    keep: backup.keep,
+    limit: backup.limit,
+    accounts: backup.accounts,
+    expiresOthers: backup.expiresOthers,
+    parityPercent: backup.parityPercent,
+    verifySeconds: backup.verifySeconds,
+    target: { ...backup.target, address: partAddress(whole, partition) },
+    createdSeconds: systemClock.now().seconds,
+    snapshots: [],
   };
 }
 
@@ -85,35 +107,8 @@ async function apply(
     const access = await secrets.seal(target.access);
     await namespace.outbox.delivery.define(target.name, () => ({ ...target, access }));
   }
-  for (const {
-    name,
-    target,
-    whole = '',
-    path,
-    everySeconds,
-    keep,
-    limit,
-    accounts,
-    expiresOthers,
-    parityPercent,
-    verifySeconds,
-  } of backups) {
-    await new Definitions(index, secrets).put({
-      name,
-      whole,
-      path,
-      everySeconds,
-      keep,
-      limit,
-      accounts,
-      expiresOthers,
-      parityPercent,
-      verifySeconds,
-      target: { ...target, address: partAddress(whole, partition) },
-      createdSeconds: systemClock.now().seconds,
-      snapshots: [],
-    });
-  }
+  for (const backup of backups) await new Definitions(index, secrets).put(backupFor(partition, backup));
+
   if (schedule !== undefined) await index.transact((tx) => tx.put(scheduleKey(), Buffer.from(schedule)));
   await index.durable();
 }

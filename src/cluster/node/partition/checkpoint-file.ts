@@ -34,20 +34,18 @@ export async function findCheckpoint(
   );
   const checkpoint = checkpoints.find((each) => each.name === name);
   if (checkpoint === undefined) {
-    throw new OperatingError(
-      'ENOENT',
-      name === '' ? 'no checkpoint was named' : `pool "${definition.name}" has no checkpoint "${name}"`,
-      {
-        hint: `Its stores have these: ${listed.map(describe).join(', ') || 'none'}`,
-      },
-    );
+    const message = name === '' ? 'no checkpoint was named' : `pool "${definition.name}" has no checkpoint "${name}"`;
+    const available = listed.map(describe).join(', ') || 'none';
+    throw new OperatingError('ENOENT', message, { hint: `Its stores have these: ${available}` });
   }
+
   return async (keys, use) => {
     await ensureFolder(folders.state, false);
     const path = join(folders.state, `checkpoint-${definition.name}.ostraka`);
     try {
       const access = { poolId: definition.poolId, connect: connectS3, ciphers: ciphersOf(keys), clock: systemClock };
-      await writeFileDurably(path, exportRun(access, membership, mergedContent(access, checkpoint.runs)));
+      const content = mergedContent(access, checkpoint.runs);
+      await writeFileDurably(path, exportRun(access, membership, content));
       await use(path);
     } finally {
       await rm(path, { force: true });

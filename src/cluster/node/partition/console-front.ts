@@ -33,10 +33,8 @@ function forwardingOf(
 ): Forwarding {
   const { method, client, bodyBytes } = request;
   const chunked = bodyBytes === Infinity;
-  const rawHeaders = [
-    ...headers,
-    chunked ? ['transfer-encoding', 'chunked'] : ['content-length', String(bodyBytes)],
-  ].flat();
+  const framing = chunked ? ['transfer-encoding', 'chunked'] : ['content-length', String(bodyBytes)];
+  const rawHeaders = [...headers, framing].flat();
   const streamed: StreamedBody = {
     chunked,
     next: () => request.next(),
@@ -44,7 +42,7 @@ function forwardingOf(
     interrupt: () => request.interrupt(),
   };
   const body = bodyBytes === 0 ? Buffer.alloc(0) : streamed;
-  const parts = {
+  return new Forwarding(peers, pool, {
     method,
     url,
     rawHeaders,
@@ -52,8 +50,7 @@ function forwardingOf(
     envelope: { client },
     partition: () => partition,
     signed: () => undefined,
-  };
-  return new Forwarding(peers, pool, parts);
+  });
 }
 
 /** @throws S3Error */
@@ -69,7 +66,8 @@ export async function forwardForOperator(
     headers: new Map(headers).set('host', 'console'),
   });
   try {
-    return { ...(await forwarding.send()), close: async () => forwarding.close() };
+    const response = await forwarding.send();
+    return { ...response, close: async () => forwarding.close() };
   } catch (error) {
     forwarding.close();
     throw error;
@@ -84,16 +82,19 @@ export async function forwardForUser(
   wanted: UserRequest,
 ): Promise<S3Response> {
   const { request, target, signing } = wanted;
+  const given = new Map([...request.headers].filter(([name]) => !NOT_FORWARDED.test(name)));
   // A name in the Host header could be taken for a bucket.
-  const given = new Map([...request.headers].filter(([name]) => !NOT_FORWARDED.test(name))).set('host', 'console');
+  given.set('host', 'console');
   const signed = signHeaders(request.method, target, given, { ...signing, startSeconds: systemClock.now().seconds });
   const forwarding = forwardingOf(peers, pool, partition, request, signed);
   const close = async (): Promise<void> => forwarding.close();
   try {
     const { status = 200, headers: answered = {}, content } = await forwarding.send();
-    if (content === undefined || (status < 300 && 'accept-ranges' in answered)) {
+    const isDownload = status < 300 && 'accept-ranges' in answered;
+    if (content === undefined || isDownload) {
       return { status, headers: answered, content, close };
     }
+
     const pieces: Uint8Array[] = [];
     for await (const piece of content) pieces.push(piece);
     return { status, headers: answered, xml: Buffer.concat(pieces).toString(), close };

@@ -64,7 +64,8 @@ export function partitionAddress(address: string, partition: number, partitions:
  */
 export function holdsPartition(connect: ConnectStore, address: string): Promise<boolean> {
   return withDirectory(objectOpener(connect), address, async (directory) => {
-    if ((await directory.list('')).includes(SUPERBLOCK_FILE)) return !(await isMarked(directory));
+    const names = await directory.list('');
+    if (names.includes(SUPERBLOCK_FILE)) return !(await isMarked(directory));
     await checkUnused(directory);
     return false;
   });
@@ -87,7 +88,10 @@ export function unpublished({ kv, name }: Pick<PartitionInEtcd, 'kv' | 'name'>):
 function guardedBy(kv: KeyValueStore, guard: Condition, refusal: () => OperatingError): GuardedWrite {
   return async (operations, conditions = []) => {
     const outcome = await kv.transact([guard, ...conditions], operations);
-    if (!outcome.succeeded && !(await kv.transact([guard], [])).succeeded) throw refusal();
+    if (outcome.succeeded) return outcome;
+    // etcd does not say which of the conditions has failed.
+    const guardAlone = await kv.transact([guard], []);
+    if (!guardAlone.succeeded) throw refusal();
     return outcome;
   };
 }
@@ -143,14 +147,12 @@ async function formKeySlots(
   const keys = must(partitionKeys(clusterKeys, partition), 'the cluster is encrypted');
   const wanted =
     partition === 0 ? secrets : [{ kind: 'key-file' as const, secret: partitionSecret(clusterKeys, partition) }];
+
   const slots: KeySlot[] = [];
   for (const secret of wanted) {
-    slots.push(
-      await createSlot({ clock: systemClock, random: systemRandom }, keys, poolId, {
-        ...secret,
-        number: slots.length + 1,
-      }),
-    );
+    const numbered = { ...secret, number: slots.length + 1 };
+    const slot = await createSlot({ clock: systemClock, random: systemRandom }, keys, poolId, numbered);
+    slots.push(slot);
   }
   return signSlots(keys, poolId, { epoch: 0, version: 1, lastNumber: slots.length, slots });
 }
@@ -163,10 +165,11 @@ export async function writePartition(
 ): Promise<void> {
   const { name, partition, partitions, leaseSeconds, logEtcd, connect = connectS3 } = options;
   const { poolId } = membership;
+  const place = { cluster: name, partition, partitions, leaseSeconds };
   await initialiseDisks({
     opener: objectOpener(withWitness(options, connect, write)),
     membership,
-    settings: { cluster: name, partition, partitions, leaseSeconds, ...(logEtcd !== undefined && { logEtcd }) },
+    settings: logEtcd === undefined ? place : { ...place, logEtcd },
     created: new Date(systemClock.now().seconds * 1000).toISOString(),
     keySlots: await formKeySlots(options, poolId),
   });
@@ -184,6 +187,7 @@ export async function createPartition(options: NewPartition): Promise<PoolDefini
   if (disks.length >= POOL_DISKS_MAX) refuse('EINVAL', `a cluster has at most ${POOL_DISKS_MAX - 1} stores`);
   const zones = disks.map(({ zone }) => zone);
   checkCode(code, zones);
+
   const written = formMembership(options);
   const write = unpublished(options);
   const opener = objectOpener(withWitness(options, connect, write));
@@ -191,7 +195,8 @@ export async function createPartition(options: NewPartition): Promise<PoolDefini
   try {
     await writePartition(options, written, write);
     await clearMarks(opener, written);
-    return (await readPartition(kv, name, partition)).definition;
+    const { definition } = await readPartition(kv, name, partition);
+    return definition;
   } catch (error) {
     await abandonPartition(options).catch(ignoreFailure);
     // A store whose superblock was removed again may still have an empty catalog.
@@ -215,27 +220,27 @@ export async function abandonPartition(options: PartitionStores): Promise<void> 
   const { kv, name, partition, connect = connectS3 } = options;
   const write = unpublished(options);
   const prefix = partitionPrefix(partition);
-  const [head] = (await write([{ get: headKey(partition) }])).values[0] ?? [];
+  const { values } = await write([{ get: headKey(partition) }]);
+  const head = values[0]?.[0];
   const found = await readPartition(kv, name, partition).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
   });
   // Only a leader writes the head again, and only a recovery writes a witness with a later epoch.
-  if (head?.modRevision !== head?.createRevision || (found?.membership.epoch ?? 0) > 0) {
+  const wasLed = head?.modRevision !== head?.createRevision;
+  const wasRecovered = (found?.membership.epoch ?? 0) > 0;
+  if (wasLed || wasRecovered) {
     throw new OperatingError('EEXIST', `etcd holds partition ${partition} of an earlier cluster "${name}"`, {
       hint: `Finish its recovery with "ostraka recover ${name}", or choose another name.`,
     });
   }
+
   for (const { role, directory } of found?.membership.members ?? []) {
     if (role !== 'data') continue;
     const superblock = await withDirectory(objectOpener(connect), directory, readSuperblock).catch(ignoreFailure);
     // A leader adds features to the superblocks of a partition that it opens.
-    if (
-      superblock?.membership.poolId !== found?.membership.poolId ||
-      superblock?.features?.includes('lineage') === true
-    ) {
-      continue;
-    }
-    await eraseCatalog(connect, directory);
+    const wasOpened = superblock?.features?.includes('lineage') === true;
+    const isOwn = superblock?.membership.poolId === found?.membership.poolId;
+    if (isOwn && !wasOpened) await eraseCatalog(connect, directory);
   }
   await write([{ delete: prefix, end: prefixEnd(prefix) }]);
 }

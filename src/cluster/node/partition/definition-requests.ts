@@ -19,8 +19,8 @@ export async function defineEverywhere(
   given: AnyRequest,
   { count, ask }: Partitions,
 ): Promise<unknown> {
-  const answers = new Array<unknown>();
-  const absent = new Array<OperatingError>();
+  const answers: unknown[] = [];
+  const absent: OperatingError[] = [];
   const failed = new Map<number, OperatingError>();
   let request: AnyRequest = { ...given, partitions: 'all' };
   for (let partition = 0; partition < count(); partition++) {
@@ -34,11 +34,15 @@ export async function defineEverywhere(
       else failed.set(partition, error);
     }
   }
-  for (const [partition, { code, message, hint }] of failed) {
+
+  const [firstFailure] = failed;
+  if (firstFailure !== undefined) {
+    const [partition, { code, message, hint }] = firstFailure;
     const more = failed.size > 1 ? ` and ${plural(failed.size - 1, 'more partition')}` : '';
     const option = route.repeatsWith === undefined ? '' : `, with ${route.repeatsWith}`;
+    const advice = `It has succeeded in ${plural(answers.length, 'partition')}. Repeat it for the others${option}.`;
     throw new OperatingError(code, `the request has failed in partition ${partition}${more}: ${message}`, {
-      hint: `${hint ?? ''} It has succeeded in ${plural(answers.length, 'partition')}. Repeat it for the others${option}.`.trim(),
+      hint: `${hint ?? ''} ${advice}`.trim(),
     });
   }
   if (answers.length === 0 && absent[0] !== undefined) throw absent[0];

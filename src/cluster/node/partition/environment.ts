@@ -63,17 +63,8 @@ function featuresOfNodes(kv: PartitionOnNode['kv']): NodeFeatures {
  * @throws OperatingError ENOENT if etcd does not have the partition; the errors of `HighWaterMarks.check`
  */
 export async function partitionEnvironment(options: PartitionEnvironmentOptions): Promise<PoolEnvironment> {
-  const {
-    folders,
-    definition,
-    kv,
-    leadership,
-    keys,
-    log,
-    workingFailed,
-    whenFull,
-    connect: connectStore = connectS3,
-  } = options;
+  const { folders, definition, kv, leadership, keys, log, workingFailed, whenFull } = options;
+  const connectStore = options.connect ?? connectS3;
   const { name, partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   const { poolId } = definition;
   const { membership, place } = await readPartition(kv, name, partition);
@@ -83,18 +74,24 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   const { clock, random, chunkCodec, replicas, owner, changeDefinition } = nativeEnvironment(folders, definition, log, {
     keys,
   });
+
   // The definition may still name stores that have left.
   const stores = dataPlaces([...membership.members, ...definition.members]);
   const addresses = [...new Set(stores)];
   const active = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed').length;
-  const spare = addresses.length - Math.max(1, active - membership.m);
-  const fenced = fencedStores(responsiveStores(connectStore, addresses, spare, clock), leadership, clock);
-  const source = { kv, leadership, partition, poolId, clock, seen: await openSeenPoint(options) };
+  const needed = Math.max(1, active - membership.m);
+  const spare = addresses.length - needed;
+  const responsive = responsiveStores(connectStore, addresses, spare, clock);
+  const fenced = fencedStores(responsive, leadership, clock);
+
+  const seen = await openSeenPoint(options);
+  const source = { kv, leadership, partition, poolId, clock, seen };
   const marks = await HighWaterMarks.check({ ...source, addresses, membership, connect: fenced });
   const { connect } = marks;
   const opener = objectOpener(
     withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)),
   );
+
   const { logBytesMax = () => LOGS_BYTES_MAX / place.partitions } = options;
   const logEtcd = await kv.logEtcds?.of(partition);
   const nodes = featuresOfNodes(kv);
@@ -110,10 +107,11 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
       log,
       ciphers: ciphersOf(keys),
       nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
-      timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
+      timeoutFactor: definition.cluster === undefined ? undefined : timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),
       disks: must(quorum.disks, 'a pool passes its disks to the log'),
     });
+
   return {
     clock,
     random,
@@ -126,7 +124,10 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
     stripeIo: new MixedStripeIo(new NativeStripeIo(definition.code)),
     makeWitness: undefined,
     nodes,
-    openWorkingReplica: async () => (replica = await openPartitionReplica(options, workingFailed)),
+    openWorkingReplica: async () => {
+      replica = await openPartitionReplica(options, workingFailed);
+      return replica;
+    },
     openJournal: () => Promise.resolve(NO_JOURNAL),
     removeJournal: () => Promise.resolve(),
     layers: { openQuorumLog },

@@ -63,8 +63,10 @@ export async function followPartition(options: PartitionOnNode): Promise<Followe
   const { definition, kv, keys, log, connect = connectS3 } = options;
   const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   // A replica that fails loses its point, and the follower then restores it.
-  const openReplica = async (): Promise<KeptReplica> =>
-    (await openPartitionReplica(options, () => undefined)).keepVerified();
+  const openReplica = async (): Promise<KeptReplica> => {
+    const replica = await openPartitionReplica(options, () => undefined);
+    return replica.keepVerified();
+  };
   return new Follower({
     kv,
     partition,
@@ -79,7 +81,8 @@ export async function followPartition(options: PartitionOnNode): Promise<Followe
 }
 
 export async function hasPartitionReplica(folders: Folders, definition: PoolDefinition): Promise<boolean> {
-  return (await workingFiles(replicaFolder(folders, definition))).length > 0;
+  const files = await workingFiles(replicaFolder(folders, definition));
+  return files.length > 0;
 }
 
 /**
@@ -98,11 +101,13 @@ export async function deletePartitionReplica(
   const replica = await openPartitionReplica(options, () => undefined);
   const { point } = replica;
   await replica.close();
+
   const seen = await openSeenPoint(options);
   const { head } = await readCheckedLog({ kv, partition, poolId: definition.poolId, seen }).finally(() => seen.saved());
   if (point !== undefined && compareAdvance(point, logPoint(head.point)) > 0) {
     throw new OperatingError('EAGAIN', 'the replica is ahead of the log in etcd');
   }
+
   if (!(await isUnneeded())) return false;
   await removeWorkingFiles(replicaFolder(folders, definition));
   return true;

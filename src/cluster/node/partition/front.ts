@@ -110,7 +110,8 @@ export async function partitionOf(
   map: Pick<BucketMap, 'lookUp'>,
 ): Promise<number | undefined> {
   if (route === 'accounts') return 0;
-  const bucket = typeof route === 'object' && 'bucket' in route ? route.bucket(request) : undefined;
+  if (typeof route !== 'object' || !('bucket' in route)) return undefined;
+  const bucket = route.bucket(request);
   return bucket === undefined ? undefined : map.lookUp(bucket);
 }
 
@@ -130,9 +131,9 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   readonly #map: BucketMap;
   readonly #caller: Caller<Methods>;
   readonly #copies = new Semaphore(COPIES_MAX);
-  #parts: OpenPartition | undefined;
-  #owned: OwnedAccounts | undefined;
-  #copied: CopiedAccounts | undefined;
+  #opened: OpenPartition | undefined;
+  #ownedAccounts: OwnedAccounts | undefined;
+  #copiedAccounts: CopiedAccounts | undefined;
   #stopPolling: Cancel | undefined;
   #stopFollowingUsage: Cancel | undefined;
   #id: string | undefined;
@@ -147,11 +148,10 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     this.#options = options;
     this.#map = new BucketMap({ kv, masterKey });
     this.partition = leadership.partition;
-    this.node = new ControlRelay(
-      async (partition) =>
-        (await ControlClient.connect(options.nodeSocket(partition))) ??
-        refuse('ECONNRESET', 'the node is shutting down'),
-    );
+    this.node = new ControlRelay(async (partition) => {
+      const client = await ControlClient.connect(options.nodeSocket(partition));
+      return client ?? refuse('ECONNRESET', 'the node is shutting down');
+    });
     this.shared = options.shared;
     this.#operatorConnections = new ConnectionPool(peers, OPERATOR_SERVICE);
     this.#connections = new ConnectionPool(peers, 's3');
@@ -175,47 +175,51 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
-  async attach(parts: OpenPartition): Promise<void> {
+  async attach(opened: OpenPartition): Promise<void> {
     const { leadership, socketOf, log } = this.#options;
-    this.#parts = parts;
-    const { store, durable } = this.#parts;
+    this.#opened = opened;
+    const { store, durable } = opened;
     const copyTemplate = async (): Promise<void> =>
-      parts.templates?.apply(await this.#caller.call(0, 'template', undefined));
+      opened.templates?.apply(await this.#caller.call(0, 'template', undefined));
     await introduceIfNew(
       leadership,
       (partition) => this.#caller.call(partition, 'partitions', undefined),
       copyTemplate,
     );
+
     const claims = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log });
     store.buckets.names = claims;
     await claims.reconcile();
     await this.#ranges?.start();
+
     const notices = new AccountNotices(this.#options.kv, leadership.partition, systemClock);
     if (leadership.partition === 0) {
-      this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
+      this.#ownedAccounts = new OwnedAccounts(store.accounts, leadership, notices, durable);
     } else {
       const copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
         this.#caller.call(0, 'accounts', undefined),
       );
-      this.#copied = copied;
+      this.#copiedAccounts = copied;
       const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
       this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
       void poll();
     }
+
     const askUsage = (partition: number): Promise<PartitionUsage> => this.#caller.call(partition, 'usage', undefined);
     this.#stopFollowingUsage = followUsage(store.ownerQuotas, systemClock, () => this.#others, askUsage);
-    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts));
+    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(opened));
   }
 
   /** Lends and borrows blobs. It precedes `attach`. @param name that of the cluster @throws OperatingError */
   async serveLoans(pool: LoanServiceOptions['pool'], name: string): Promise<void> {
-    this.#loans = await serveLoans({ ...this.#options, pool, stores: new LenderStores({ ...this.#options, name }) });
+    const stores = new LenderStores({ ...this.#options, name });
+    this.#loans = await serveLoans({ ...this.#options, pool, stores });
   }
 
   /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
-  async serveMounts(parts: MountedPartition, self: string): Promise<void> {
+  async serveMounts(mounted: MountedPartition, self: string): Promise<void> {
     const { socketOf, log } = this.#options;
-    this.#files = await serveMounts(parts, {
+    this.#files = await serveMounts(mounted, {
       path: socketOf(FILES_SERVICE),
       self,
       confirm: () => this.#confirm(),
@@ -230,9 +234,11 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     options: Listening,
     start: (cluster: Pick<S3ServerOptions, 'partition' | 'others'>) => Promise<S3Server>,
   ): Promise<S3Server> {
-    const { publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
+    const scheme = options.tls === undefined ? 'http' : 'https';
+    const publicUrl = this.#options.publicUrl ?? `${scheme}://${formatListen(options)}`;
     await this.#s3?.close();
-    return (this.#s3 = await start({ partition: this.serving('s3', publicUrl), others: this.others }));
+    this.#s3 = await start({ partition: this.serving('s3', publicUrl), others: this.others });
+    return this.#s3;
   }
 
   /** Returns what an HTTP server needs to serve the routers. */
@@ -255,9 +261,8 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   /** @throws OperatingError ENOENT unless the cluster has this partition */
   existing(partition: number): number {
-    return partition < this.#options.peers.view.partitions
-      ? partition
-      : refuse('ENOENT', `the cluster has no partition ${partition}`);
+    if (partition < this.partitions()) return partition;
+    return refuse('ENOENT', `the cluster has no partition ${partition}`);
   }
 
   /**
@@ -271,12 +276,12 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     region: string,
   ): Promise<S3Response | undefined> {
     const { peers, leadership } = this.#options;
-    const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
+    const { accounts, buckets } = must(this.#opened, 'the pool is open').store;
     const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;
-    const partition =
-      (await this.ranges.elsewhere(target.bucket, target.key)) ??
-      (isNew ? await this.#emptiest() : leadership.partition);
-    if (partition === leadership.partition) return undefined;
+    let partition = await this.ranges.elsewhere(target.bucket, target.key);
+    if (partition === undefined && isNew) partition = await this.#emptiest();
+    if (partition === undefined || partition === leadership.partition) return undefined;
+
     await request.admit(keyId);
     const key =
       web === undefined
@@ -301,7 +306,10 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   async outlastSlowWrites(): Promise<void> {
     const askedMs = systemClock.monotonicMs();
     for (let nowMs = askedMs; nowMs < askedMs + HANDOVER_DELAY_MS; nowMs = systemClock.monotonicMs()) {
-      if ((this.#s3?.oldestWriteMs ?? Infinity) > Math.max(askedMs, nowMs - SLOW_WRITE_MS)) return;
+      const oldestWriteMs = this.#s3?.oldestWriteMs ?? Infinity;
+      const beganLater = oldestWriteMs > askedMs;
+      const isRecent = oldestWriteMs > nowMs - SLOW_WRITE_MS;
+      if (beganLater && isRecent) return;
       await systemClock.sleep(HANDOVER_POLL_MS);
     }
   }
@@ -330,27 +338,36 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     const request = call.request;
     const local = (): Promise<unknown> => answer(request);
     if (route === undefined || route === 'stores' || route === 'one' || route === 'each') return local();
+
     if (route !== 'accounts' && 'definition' in route) {
-      if ((request.partitions ?? (this.partition === 0 && this.shared?.scope())) !== 'all') return local();
+      let scope = request.partitions;
+      if (this.partition === 0) scope ??= this.shared?.scope();
+      if (scope !== 'all') return local();
       return defineEverywhere(route, request, {
         count: () => this.partitions(),
         ask: (partition, sent) =>
           partition === this.partition ? this.#confirmed(answer(sent)) : this.ask(partition, sent),
       });
     }
+
     if (route !== 'accounts' && 'merge' in route) {
       const answers = [await this.#answerLocally(local)];
       // A partition that is added meanwhile may have copied its definitions before this change.
-      for (let rest = this.#others; rest.length > 0; rest = this.#others.slice(answers.length - 1)) {
-        answers.push(...(await Promise.all(rest.map((each) => this.#caller.call(each, 'control', request)))));
+      let unasked = this.#others;
+      while (unasked.length > 0) {
+        const more = await Promise.all(unasked.map((each) => this.#caller.call(each, 'control', request)));
+        answers.push(...more);
+        unasked = this.#others.slice(answers.length - 1);
       }
       return route.merge(answers, request);
     }
+
     // A bucket that is created in a partition other than 0 stays there.
-    const places =
+    const placesNewBucket =
       route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
-    const partition = (await partitionOf(call, this.#map)) ?? (places ? await this.#emptiest() : this.partition);
-    if (partition !== this.partition) return this.ask(partition, request);
+    let partition = await partitionOf(call, this.#map);
+    if (partition === undefined && placesNewBucket) partition = await this.#emptiest();
+    if (partition !== undefined && partition !== this.partition) return this.ask(partition, request);
     return this.#answerLocally(local).catch((thrown: unknown) => {
       // The request concerns another partition's key of a split bucket.
       if (thrown instanceof Misdirected && route !== 'accounts' && route.creates !== true) {
@@ -370,7 +387,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   async #answerLocally(local: () => Promise<unknown>): Promise<unknown> {
-    await this.#copied?.refresh();
+    await this.#copiedAccounts?.refresh();
     return this.#confirmed(local());
   }
 
@@ -383,7 +400,8 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   /** Returns the partition for a new bucket. */
   async #emptiest(): Promise<number> {
-    return (await this.byLoad())[0] ?? this.partition;
+    const [emptiest] = await this.byLoad();
+    return emptiest ?? this.partition;
   }
 
   partitions(): number {
@@ -392,18 +410,24 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   async id(): Promise<string> {
     const { kv, cluster } = this.#options;
-    return (this.#id ??= (await readPartition(kv, cluster, 0)).membership.poolId);
+    if (this.#id === undefined) {
+      const { membership } = await readPartition(kv, cluster, 0);
+      this.#id = membership.poolId;
+    }
+    return this.#id;
   }
 
   async otherBuckets(): Promise<string[]> {
     const lists = await Promise.all(
       this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined).catch(orElse([]))),
     );
-    return [...new Set(lists.flat().map(({ name }) => name))];
+    const names = lists.flat().map(({ name }) => name);
+    return [...new Set(names)];
   }
 
   async mapRevision(): Promise<number> {
-    return (await this.#map.readAll()).entries.reduce((latest, { modRevision }) => Math.max(latest, modRevision), 0);
+    const { entries } = await this.#map.readAll();
+    return entries.reduce((latest, { modRevision }) => Math.max(latest, modRevision), 0);
   }
 
   movedBuckets(): MovedBuckets {
@@ -415,18 +439,19 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   async bucketsOf(user: string): Promise<string[]> {
-    return (await this.#otherBuckets()).flatMap(({ name, owner }) => (owner === user ? [name] : []));
+    const buckets = await this.#otherBuckets();
+    return buckets.filter(({ owner }) => owner === user).map(({ name }) => name);
   }
 
   async #prepare(bucket: string, key?: string): Promise<void> {
     const partition = await this.ranges.elsewhere(bucket, key);
     if (partition !== undefined) throw new Misdirected(bucket, partition);
-    await this.#copied?.refresh();
+    await this.#copiedAccounts?.refresh();
   }
 
   /** A commit is visible before it is in etcd, and another leader may have taken over. */
   async #confirm(): Promise<void> {
-    await Promise.all([must(this.#parts, 'the pool is open').durable(), this.#options.leadership.confirm()]);
+    await Promise.all([must(this.#opened, 'the pool is open').durable(), this.#options.leadership.confirm()]);
   }
 
   /** An error reveals as much of the partition's state as a result does. */
@@ -435,20 +460,21 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   async #otherBuckets(): Promise<BucketSummary[]> {
-    const all = (
-      await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))
-    ).flat();
-    // Each partition of a split bucket has a copy of it.
-    return [...new Map(all.map((bucket) => [bucket.name, bucket])).values()].filter(
-      ({ name }) => !this.#parts?.store.buckets.get(name),
+    const lists = await Promise.all(
+      this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)),
     );
+    // Each partition of a split bucket has a copy of it.
+    const byName = new Map(lists.flat().map((bucket) => [bucket.name, bucket]));
+    return [...byName.values()].filter(({ name }) => !this.#opened?.store.buckets.get(name));
   }
 
   async #source(name: string): ReturnType<OtherPartitions['source']> {
     const caller = this.#caller;
     const partition = await this.ranges.elsewhere(name);
-    const bucket = partition === undefined ? undefined : await caller.call(partition, 'bucket', name);
-    if (partition === undefined || bucket === undefined) return undefined;
+    if (partition === undefined) return undefined;
+    const bucket = await caller.call(partition, 'bucket', name);
+    if (bucket === undefined) return undefined;
+
     const source: SourceMethods = {
       head: (wanted) => caller.call(partition, 'head', wanted),
       marker: (wanted) => caller.call(partition, 'marker', wanted),
@@ -472,7 +498,8 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
       bySourceId: (name) => this.#confirmed(source.bySourceId(name)),
       open: (name) => this.#confirmed(source.open(name)),
       accounts: () =>
-        this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
+        this.#ownedAccounts?.copy() ??
+        Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
       partitions: () => this.#confirmed(Promise.resolve(this.#options.peers.view.partitions)),
       template: () => this.#confirmed(Promise.resolve(templates?.read())),
       openConsole: async () => this.openConsole?.(),

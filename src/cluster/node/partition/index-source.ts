@@ -73,7 +73,8 @@ export async function reachedPoint({
   log,
 }: Pick<PartitionRecovery, 'found' | 'folders' | 'log'>): Promise<StoredPoint | undefined> {
   const seen = await openSeenPoint({ folders, log, definition: found.definition });
-  return [found.reached ?? [], seen.point ?? []].flat().sort(compareStored).at(-1);
+  const points = [found.reached, seen.point].filter((point) => point !== undefined);
+  return points.sort(compareStored).at(-1);
 }
 
 /**
@@ -84,7 +85,10 @@ export async function chooseSource(options: PartitionRecovery, log: RolledBackLo
   const source = await newestSource(options, log);
   const rank = rankingFor(log);
   const known = await reachedPoint(options);
-  const latest = [known === undefined ? [] : logPoint(known), log?.head ?? []].flat().sort(rank).at(-1);
+  const reached: LogPoint[] = [];
+  if (known !== undefined) reached.push(logPoint(known));
+  if (log !== undefined) reached.push(log.head);
+  const latest = reached.sort(rank).at(-1);
   return {
     ...source,
     forked: log?.forked === true,
@@ -96,7 +100,7 @@ function accessOf({ found, keys, connect }: PartitionRecovery): RunAccess {
   return { poolId: found.definition.poolId, connect, ciphers: ciphersOf(keys), clock: systemClock };
 }
 
-/** Reads the runs of the best chain. Without one that is damaged, it looks for the best chain again. */
+/** Reads the runs of the best chain. If a run is damaged, it drops that run and chooses a chain again. */
 async function bestIntactChain(
   options: PartitionRecovery,
   rank: Ranking,
@@ -115,6 +119,7 @@ async function bestIntactChain(
       if (stray !== undefined) damaged.push(`checkpoint ${stray.name} continues one that no store has intact`);
       return best;
     }
+
     try {
       await verifyRun(accessOf(options), run);
       verified.add(run);
@@ -137,6 +142,7 @@ async function newestSource(
   const newer = await newerReplica(options, point, log, damaged);
   if (newer !== undefined) return { ...newer, checkpoint, damaged };
   if (checkpoint !== undefined) return { kind: 'checkpoint', point, checkpoint, damaged };
+
   const obstacles = [...damaged, ...found.missing];
   if (obstacles.length === 0 || found.epoch === 0) return { kind: 'empty', point, checkpoint, damaged };
   throw new OperatingError(
@@ -151,7 +157,7 @@ async function newestSource(
 /** Every leader began with all durable entries, so a replica that is further than a checkpoint continues it. */
 async function newerReplica(
   options: PartitionRecovery,
-  than: LogPoint,
+  baseline: LogPoint,
   log: RolledBackLog | undefined,
   damaged: string[],
 ): Promise<Pick<IndexSource, 'kind' | 'point'> | undefined> {
@@ -161,15 +167,18 @@ async function newerReplica(
   try {
     const replica = await openPartitionReplica({ ...options, definition }, () => undefined);
     try {
-      await advanceReplica(options, replica, than, log);
-      const usesLog =
-        log !== undefined && [than, replica.point ?? originPoint].every((other) => rank(log.head, other) > 0);
-      const kind = usesLog && (await applyLog(options, replica, damaged)) ? 'etcd' : 'replica';
+      await advanceReplica(options, replica, baseline, log);
+      const rivals = [baseline, replica.point ?? originPoint];
+      const isLogAhead = log !== undefined && rivals.every((other) => rank(log.head, other) > 0);
+      const hasAppliedLog = isLogAhead && (await applyLog(options, replica, damaged));
+      const kind = hasAppliedLog ? 'etcd' : 'replica';
+
       const { point } = replica;
-      if (point === undefined || point.epoch === 0 || rank(point, than) <= 0) return undefined;
+      if (point === undefined || point.epoch === 0 || rank(point, baseline) <= 0) return undefined;
       const damage = await replica.verify(() => Promise.resolve());
-      if (damage !== undefined) damaged.push(`this machine's replica is damaged: ${damage}`);
-      return damage === undefined ? { kind, point } : undefined;
+      if (damage === undefined) return { kind, point };
+      damaged.push(`this machine's replica is damaged: ${damage}`);
+      return undefined;
     } finally {
       await replica.close();
     }
@@ -180,24 +189,30 @@ async function newerReplica(
 
 /**
  * The replica can stand in for runs that are lost. This applies the intact increments after it, if they lead further
- * than `than`.
+ * than `baseline`.
  */
 async function advanceReplica(
   options: PartitionRecovery,
   replica: RestorableReplica,
-  than: LogPoint,
+  baseline: LogPoint,
   log: RolledBackLog | undefined,
 ): Promise<void> {
   const { point } = replica;
   const { found } = options;
   const rank = rankingFor(log);
   if (point === undefined) return;
+
   const isFirst = (run: Run): boolean => continuesReplica(run, point, log?.forked === true);
   // A replica with a part of an increment is consistent again only at the end of that one, which may be any that fits.
   const isPartial = point.epoch === 0;
   if (isPartial && found.missing.length > found.membership.m) return;
-  const least = isPartial ? Math.max(...found.runs.filter(isFirst).map((run) => run.point.position)) : 0;
-  const isUseful = ({ point: end }: Chain): boolean => end.position >= least && rank(logPoint(end), than) > 0;
+  let positionMin = 0;
+  if (isPartial) {
+    const ends = found.runs.filter(isFirst).map((run) => run.point.position);
+    positionMin = Math.max(...ends);
+  }
+
+  const isUseful = ({ point: end }: Chain): boolean => end.position >= positionMin && rank(logPoint(end), baseline) > 0;
   const chain = await bestIntactChain(options, rank, [], (runs) => chainsOf(runs, isFirst).filter(isUseful));
   if (chain !== undefined) {
     await applyIncrements({ ...accessOf(options), replica, log: options.log }, chain.runs, point);

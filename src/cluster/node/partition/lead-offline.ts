@@ -35,18 +35,24 @@ export interface OfflineLead {
 export async function takeOfflineLead(options: PartitionOnNode, closing: Closing[] = []): Promise<OfflineLead> {
   const { folders, definition, kv } = options;
   const { name, partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
-  const release = (): Promise<void> => closeAll(closing.splice(0));
+  const release = (): Promise<void> => {
+    // The list is emptied, so that a second call closes nothing.
+    const open = closing.splice(0);
+    return closeAll(open);
+  };
+
   try {
     const session = await NodeSession.begin(kv, systemClock, COMMAND_AS_LEADER, LEASE_SECONDS);
     closing.push(() => session.close());
     const revision = await session.campaign(partition);
-    const rollback = revision === undefined ? (await findRegistry(kv))?.rollback : undefined;
-    if (rollback !== undefined) throw rollbackError(rollback);
     if (revision === undefined) {
+      const registry = await findRegistry(kv);
+      if (registry?.rollback !== undefined) throw rollbackError(registry.rollback);
       throw new OperatingError('EBUSY', `partition ${partition} of cluster "${name}" has a leader`, {
         hint: `This command needs the cluster to be stopped. Run "ostraka stop ${name}" on every node.`,
       });
     }
+
     const lock = await takeLocalLock(folders, definition.name, 'replica');
     closing.push(() => lock.close());
     const leadership = await openLeadership({ kv, partition, revision, clock: systemClock });

@@ -30,25 +30,26 @@ export interface LenderStoresOptions {
   readonly log: Log;
 }
 
-interface Known {
+interface CachedPartition {
   readonly untilMs: number;
   readonly membership: Promise<Membership | undefined>;
   readonly keys: PoolKeys | undefined;
 }
 
 export class LenderStores implements OtherStores {
-  readonly #known = new Map<number, Known>();
+  readonly #known = new Map<number, CachedPartition>();
   #stores: DirectStores | undefined;
 
   constructor(private readonly options: LenderStoresOptions) {}
 
   async sourceOf(partition: number, location: Location): Promise<BlobSource | undefined> {
-    const known = this.#about(partition);
+    const known = this.#lookUp(partition);
     const membership = await known.membership;
     const { keys } = known;
-    if (membership === undefined || location.digests === undefined || isEncrypted(location) !== (keys !== undefined)) {
-      return undefined;
-    }
+    if (membership === undefined || location.digests === undefined) return undefined;
+    const hasKeys = keys !== undefined;
+    if (isEncrypted(location) !== hasKeys) return undefined;
+
     const stores: (string | undefined)[] = [];
     for (const { disk } of location.shards) {
       const member = membership.members.find(({ number }) => number === disk);
@@ -75,17 +76,15 @@ export class LenderStores implements OtherStores {
     this.#stores?.close();
   }
 
-  #about(partition: number): Known {
+  #lookUp(partition: number): CachedPartition {
     const { kv, name, masterKey } = this.options;
     const last = this.#known.get(partition);
     const nowMs = systemClock.monotonicMs();
     if (last !== undefined && nowMs < last.untilMs) return last;
+
     const membership = readPartition(kv, name, partition).then((stored) => stored.membership, orElse(last?.membership));
-    const known = {
-      untilMs: nowMs + MEMBERS_KEPT_MS,
-      membership,
-      keys: partitionKeys(masterKey && new PoolKeys(masterKey), partition),
-    };
+    const clusterKeys = masterKey === undefined ? undefined : new PoolKeys(masterKey);
+    const known = { untilMs: nowMs + MEMBERS_KEPT_MS, membership, keys: partitionKeys(clusterKeys, partition) };
     this.#known.set(partition, known);
     return known;
   }

@@ -8,17 +8,14 @@ import { Secret } from '../../../base/crypto/secret.js';
 
 /** @param clusterKeys those of partition 0, or undefined if the cluster is not encrypted */
 export function partitionKeys(clusterKeys: PoolKeys | undefined, partition: number): PoolKeys | undefined {
-  return clusterKeys === undefined || partition === 0
-    ? clusterKeys
-    : new PoolKeys(clusterKeys.derive('partition', Buffer.from(`master ${partition}`)));
+  if (clusterKeys === undefined || partition === 0) return clusterKeys;
+  const masterKey = clusterKeys.derive('partition', Buffer.from(`master ${partition}`));
+  return new PoolKeys(masterKey);
 }
 
 /** Returns the secret of the only key slot of a partition other than 0. */
 export function partitionSecret(clusterKeys: PoolKeys, partition: number): Secret {
   // A secret of this length is always recognised as random, so its slot needs no Argon2id.
-  return new Secret(
-    Buffer.concat(
-      [0, 1, 2, 3].map((part) => clusterKeys.derive('partition', Buffer.from(`slot ${partition} ${part}`))),
-    ),
-  );
+  const pieces = [0, 1, 2, 3].map((part) => clusterKeys.derive('partition', Buffer.from(`slot ${partition} ${part}`)));
+  return new Secret(Buffer.concat(pieces));
 }

@@ -43,6 +43,7 @@ export function describePartition(superblock: Superblock): StoredPartition {
   if (!place.success) {
     throw new OperatingError('EINVAL', `pool "${membership.poolName}" is not a partition of a cluster`);
   }
+
   const definition: PoolDefinition = {
     version: 1,
     name: membership.poolName,
@@ -51,8 +52,8 @@ export function describePartition(superblock: Superblock): StoredPartition {
     members: membership.members.map(({ number, id, role, directory }) => ({ number, id, role, directory })),
     settings: {},
     lastMountpoint: null,
-    ...(isEncrypted(superblock) && { encryption: {} }),
   };
+  if (isEncrypted(superblock)) definition.encryption = {};
   return { definition, membership, keySlots, place: place.output };
 }
 
@@ -82,7 +83,8 @@ export async function readPartition(kv: KeyValueStore, name: string, partition: 
   const witness = new WitnessClient(kv, name, partition);
   const opener = objectOpener(() => Promise.resolve(witness));
   try {
-    return describePartition(await withDirectory(opener, witness.address, readSuperblock));
+    const superblock = await withDirectory(opener, witness.address, readSuperblock);
+    return describePartition(superblock);
   } catch (thrown) {
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
     throw new OperatingError('ENOENT', `etcd has no partition ${partition} of cluster "${name}"`, {

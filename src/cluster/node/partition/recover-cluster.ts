@@ -82,6 +82,7 @@ async function survey(
     ...more,
     ...disks.map((address) => partitionAddress(address, partition, 1)),
   ]);
+
   const { poolId, name: pool } = found.definition;
   if (found.place.cluster !== name || found.place.partition !== partition) {
     throw new OperatingError(
@@ -102,7 +103,8 @@ async function wasAdded(
   addresses: readonly string[],
 ): Promise<boolean> {
   const { folders, name, connect = connectS3 } = options;
-  if ((await findDefinition(folders, partitionName(name, partition)))?.cluster?.name === name) return true;
+  const known = await findDefinition(folders, partitionName(name, partition));
+  if (known?.cluster?.name === name) return true;
   const answers = await Promise.all(
     addresses.map((address) => holdsPartition(connect, address).catch(asOperatingError)),
   );
@@ -115,12 +117,12 @@ async function wasAdded(
 
 /**
  * Every partition has the stores of partition 0, so those that were added later are looked for there.
- * @param least the number of partitions that etcd knows
+ * @param partitionsInEtcd the number of partitions that etcd knows
  */
 async function surveyAll(
   options: ClusterRecoveryOptions,
   first: SurveyedPartition,
-  least: number,
+  partitionsInEtcd: number,
 ): Promise<SurveyedPartition[]> {
   const readable = dataPlaces(first.membership.members).filter((address) => !first.missingAddresses.includes(address));
   const surveyed = [first];
@@ -128,9 +130,9 @@ async function surveyAll(
     const addresses = readable
       .map((address) => siblingAddress(address, partition))
       .filter((address) => !readable.includes(address));
-    if (partition >= Math.max(least, first.place.partitions) && !(await wasAdded(options, partition, addresses))) {
-      return surveyed;
-    }
+    const isKnown = partition < Math.max(partitionsInEtcd, first.place.partitions);
+    const exists = isKnown || (await wasAdded(options, partition, addresses));
+    if (!exists) return surveyed;
     surveyed.push(await survey(options, partition, addresses));
   }
 }
@@ -139,12 +141,11 @@ async function surveyAll(
  * @throws OperatingError if the partition's log belongs into a further etcd that is unknown, or that another cluster
  * uses for it
  */
-async function checkLogEtcd(
-  kv: KeyValueStore,
-  { place: { partition, logEtcd }, definition }: SurveyedPartition,
-): Promise<void> {
+async function checkLogEtcd(kv: KeyValueStore, { place, definition }: SurveyedPartition): Promise<void> {
+  const { partition, logEtcd } = place;
   if (logEtcd === undefined) return;
-  const head = await findHead(namedLogEtcd(await kv.logEtcds?.all(), logEtcd).kv, partition);
+  const logEtcds = await kv.logEtcds?.all();
+  const head = await findHead(namedLogEtcd(logEtcds, logEtcd).kv, partition);
   if (head !== undefined && head.poolId !== definition.poolId && head.epoch > 0) {
     throw new OperatingError(
       'EEXIST',
@@ -165,9 +166,11 @@ async function examineLog(
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
   });
   if (state === undefined) return undefined;
+
   const lacks = reached !== undefined && lacksPoint(state, reached);
-  const noted = !(await kv.transact([{ key: forkedKey(partition), createRevision: 0 }], [])).succeeded;
-  return { head: logPoint(state.head.point), lacks, forked: noted || (lacks && hasForked(state, reached)) };
+  const { succeeded: hasNoForkMark } = await kv.transact([{ key: forkedKey(partition), createRevision: 0 }], []);
+  const forked = !hasNoForkMark || (lacks && hasForked(state, reached));
+  return { head: logPoint(state.head.point), lacks, forked };
 }
 
 /**
@@ -183,17 +186,19 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
   const first = await survey(options, 0);
   const surveyed = await surveyAll(options, first, registry?.config.partitions ?? 0);
   for (const found of surveyed) await checkLogEtcd(kv, found);
+
   // A further etcd keeps its logs when the first one is lost.
   const logs = await Promise.all(
-    surveyed.map(async (found) =>
-      (registry ?? found.place.logEtcd) === undefined ? undefined : examineLog(options, found),
-    ),
+    surveyed.map(async (found) => {
+      const mayHaveLog = registry !== undefined || found.place.logEtcd !== undefined;
+      return mayHaveLog ? examineLog(options, found) : undefined;
+    }),
   );
-  if (
+  const isIntact =
     registry?.config.partitions === surveyed.length &&
     registry.rollback === undefined &&
-    logs.every((each) => each?.lacks === false)
-  ) {
+    logs.every((each) => each?.lacks === false);
+  if (isIntact) {
     throw new OperatingError(
       'EALREADY',
       `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`,
@@ -202,15 +207,18 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
       },
     );
   }
+
   const known = await findDefinition(folders, name);
   const encryption = known?.encryption ?? first.definition.encryption;
   const lists = first.superblocks.flatMap(({ keySlots }) => keySlots ?? []);
   const clusterKeys = await options.unlock({ ...first.definition, encryption }, lists);
+
   const plans: PartitionPlan[] = [];
   for (const [partition, found] of surveyed.entries()) {
     progress(`Verifying the index of partition ${partition}…`);
     const recovery = { folders, kv, log, progress, connect, found, keys: partitionKeys(clusterKeys, partition) };
-    plans.push({ recovery, source: await chooseSource(recovery, logs[partition]), rolledBack: registry !== undefined });
+    const source = await chooseSource(recovery, logs[partition]);
+    plans.push({ recovery, source, rolledBack: registry !== undefined });
   }
   return plans;
 }
@@ -219,18 +227,17 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
 async function awaitStoppedNodes({ kv, found, progress }: PartitionRecovery): Promise<void> {
   const { cluster, leaseSeconds } = found.place;
   progress('Checking that all nodes have stopped…');
-  for (
-    const endMs = systemClock.monotonicMs() + leaseSeconds * 1000 + LEASE_MARGIN_MS;
-    ;
-    await systemClock.sleep(NODES_POLL_MS)
-  ) {
-    const running = [...((await findRegistry(kv))?.alive.keys() ?? [])];
+  const endMs = systemClock.monotonicMs() + leaseSeconds * 1000 + LEASE_MARGIN_MS;
+  for (;;) {
+    const registry = await findRegistry(kv);
+    const running = registry === undefined ? [] : [...registry.alive.keys()];
     if (running.length === 0) return;
     if (systemClock.monotonicMs() > endMs) {
       throw new OperatingError('EBUSY', `nodes of cluster "${cluster}" are running`, {
         hint: `Run "ostraka stop ${cluster}" on these nodes: ${running.join(', ')}`,
       });
     }
+    await systemClock.sleep(NODES_POLL_MS);
   }
 }
 
@@ -252,10 +259,12 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
   await saveLogs(plans);
   // The cluster's nodes and settings stay.
   if (first.rolledBack) await kv.transact([], [{ delete: CONFIG_KEY }, { delete: ROLLBACK_KEY }]);
+
   const { cluster: name, leaseSeconds } = found.place;
   const write = unpublished({ kv, name });
   const map = new BucketMap({ kv, masterKey: keys?.exportMaster() });
   await write([{ delete: ROLLBACK_KEY }, { delete: BUCKETS_PREFIX, end: prefixEnd(BUCKETS_PREFIX) }]);
+
   const partitions: RecoveredPartition[] = [];
   for (const [partition, { recovery, source }] of plans.entries()) {
     progress(`Restoring partition ${partition}…`);
@@ -266,11 +275,13 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
       await write([{ put: newPartitionKey(partition), value: new Uint8Array(0) }]);
     }
   }
+
   const { layouts, shadowed } = rebuiltMap(partitions);
   for (const layout of layouts) {
     const key = map.keyOf(layout.name);
     if (key !== undefined) await write([{ put: key, value: map.encode(layout) }]);
   }
+
   const wasUpgraded = found.superblocks.some(({ features }) => features?.includes('incremental-checkpoints'));
   const nodesLostSeconds = first.rolledBack || wasUpgraded ? undefined : systemClock.now().seconds;
   await createConfig(

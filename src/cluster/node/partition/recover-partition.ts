@@ -54,38 +54,37 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   const { poolId } = before;
   // A store that is missing now may have seen later epochs.
   const seen = Math.max(found.epoch, source.point.epoch, source.missed?.epoch ?? 0);
-  const epoch = Math.max(seen + 1, Math.min(seen + EPOCHS_AWAY, EPOCH_MAX - EPOCHS_AWAY));
-  await unpublished({ kv, name })([{ delete: leaderKey(partition) }, { delete: newPartitionKey(partition) }]);
-  await assignLogEtcd(unpublished({ kv, name }), partition, found.place.logEtcd);
+  const farAhead = Math.min(seen + EPOCHS_AWAY, EPOCH_MAX - EPOCHS_AWAY);
+  const epoch = Math.max(seen + 1, farAhead);
+
+  const writeFirstEtcd = unpublished({ kv, name });
+  await writeFirstEtcd([{ delete: leaderKey(partition) }, { delete: newPartitionKey(partition) }]);
+  await assignLogEtcd(writeFirstEtcd, partition, found.place.logEtcd);
   const write = await unpublishedLog({ kv, name, partition });
   const prefix = partitionPrefix(partition);
   await write([{ delete: prefix, end: prefixEnd(prefix) }]);
+
   const witness = before.members.find(({ role }) => role === 'witness');
   if (witness === undefined || epoch >= EPOCH_MAX) {
     throw new OperatingError('EINVAL', `partition ${partition} has no witness or no epoch left`);
   }
-  const features = [...new Set(superblocks.flatMap((each) => each.features ?? []))].sort();
+  const allFeatures = superblocks.flatMap((each) => each.features ?? []);
+  const features = [...new Set(allFeatures)].sort();
   const lists = superblocks.map(({ keySlots }) => keySlots);
-  await withDirectory(
-    objectOpener(withWitness({ kv, name, partition }, connect, write)),
-    witness.directory,
-    (directory) =>
-      createSuperblock(directory, {
-        ...must(superblocks[0], 'a store was found'),
-        diskId: witness.id,
-        diskNumber: witness.number,
-        features,
-        keySlots: keys && newestAuthentic(keys, poolId, lists),
-        membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
-      }),
+  const opener = objectOpener(withWitness({ kv, name, partition }, connect, write));
+  await withDirectory(opener, witness.directory, (directory) =>
+    createSuperblock(directory, {
+      ...must(superblocks[0], 'a store was found'),
+      diskId: witness.id,
+      diskNumber: witness.number,
+      features,
+      keySlots: keys === undefined ? undefined : newestAuthentic(keys, poolId, lists),
+      membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
+    }),
   );
-  const head: Head = {
-    poolId,
-    point: storedPoint(source.point),
-    epoch,
-    logBytes: 0,
-    ...(found.missing.length > before.m && { missingStores: [...found.missingAddresses] }),
-  };
+
+  const head: Head = { poolId, point: storedPoint(source.point), epoch, logBytes: 0 };
+  if (found.missing.length > before.m) head.missingStores = [...found.missingAddresses];
   const runs = source.kind === 'checkpoint' ? source.checkpoint?.runs : undefined;
   for (const operation of seedOperations(partition, runs ?? [])) await write([operation]);
   await write([{ put: headKey(partition), value: encodeRecord(head) }]);
@@ -105,6 +104,11 @@ async function keepVacatedPlaces({ index }: Pool): Promise<void> {
   }
 }
 
+async function hasOnlyRoot({ index }: Pool): Promise<boolean> {
+  const inodes = await index.scan(tableRange(TABLES.inode, 2));
+  return inodes.length < 2;
+}
+
 async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): Promise<Outcome> {
   const { index, storage, diskSet, log } = pool;
   const external = must(log.external, 'the log is on etcd');
@@ -117,16 +121,17 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
     progress: (done, total) => progress('Locating data', { done, total }),
   });
   const lostFiles = await filesOfBlobs(index, systemClock, located.lostBlobs);
+
   await finishRestore(index, log.epoch, await hasHadLoans(diskSet));
   await external.checkpoint();
-  await diskSet.changeMembership({ ...diskSet.membership, epoch: log.epoch, recovering: undefined }, () =>
-    external.confirm(),
-  );
+  const recovered = { ...diskSet.membership, epoch: log.epoch, recovering: undefined };
+  await diskSet.changeMembership(recovered, () => external.confirm());
+
   const buckets = pool.namespace.objects.buckets.all();
   const layouts = buckets.flatMap(
     ({ directory }) => pool.namespace.metadataStore.splitBuckets.layoutOf(directory) ?? [],
   );
-  const isEmpty = buckets.length === 0 && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
+  const isEmpty = buckets.length === 0 && (await hasOnlyRoot(pool));
   return { ...located, lostFiles, layouts, isEmpty, buckets: buckets.map(({ name }) => name) };
 }
 

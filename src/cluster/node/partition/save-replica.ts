@@ -36,28 +36,33 @@ export async function saveReplica(
   try {
     const { point } = replica;
     if (point === undefined || point.epoch === 0) return;
+
     const addresses = dataPlaces(definition.members);
     const { runs, membership, place, missingAddresses } = await surveyPartition(connect, addresses);
     const source = { kv, partition: place.partition, poolId: definition.poolId };
-    const needed = storesNeeded(
-      membership,
-      givenUp ?? (await readLog(source).catch(ignoreFailure))?.head.missingStores,
-    );
+    const logState = givenUp === undefined ? await readLog(source).catch(ignoreFailure) : undefined;
+    const needed = storesNeeded(membership, givenUp ?? logState?.head.missingStores);
+
     // A checkpoint of a later epoch may belong to a history that began after the rollback.
     const covering = chainsOf(runs).filter(
-      ({ point: { epoch, position } }) => epoch === point.epoch && position >= point.position,
+      (chain) => chain.point.epoch === point.epoch && chain.point.position >= point.position,
     );
-    const holders = new Set(
-      dataPlaces(membership.members).filter((address) =>
-        covering.some((chain) => chain.runs.every(({ stores }) => stores.includes(address))),
-      ),
-    );
+    const hasCoveringChain = (address: string): boolean =>
+      covering.some((chain) => chain.runs.every(({ stores }) => stores.includes(address)));
+    const holders = new Set(dataPlaces(membership.members).filter(hasCoveringChain));
     if (holders.size >= needed) return;
+
     const damage = await replica.verify(() => Promise.resolve());
     if (damage !== undefined) return log('warn', `the replica is damaged, and is not saved: ${damage}`);
-    const stores = acrossZones(membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed'))
-      .flatMap(({ directory }) => (holders.has(directory) ? [] : [directory]))
-      .sort((a, b) => Number(missingAddresses.includes(a)) - Number(missingAddresses.includes(b)));
+
+    const usable = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed');
+    const candidates = acrossZones(usable)
+      .map(({ directory }) => directory)
+      .filter((address) => !holders.has(address));
+    const present = candidates.filter((address) => !missingAddresses.includes(address));
+    const missing = candidates.filter((address) => missingAddresses.includes(address));
+    const stores = [...present, ...missing];
+
     let failure = new OperatingError('ENXIO', 'the partition has no store');
     const view = replica.view();
     const written = await writeRun({
@@ -73,6 +78,7 @@ export async function saveReplica(
       stores: stores.slice(0, 2 * membership.m + 1 - holders.size),
       failed: (_, error) => (failure = error),
     }).finally(() => view.close());
+
     const copies = holders.size + written.stores.length;
     if (copies < needed) {
       throw new OperatingError(
@@ -82,7 +88,8 @@ export async function saveReplica(
     }
     log(
       'info',
-      `saved this node's replica of pool ${definition.name}, at entry ${pointText(point)}, as checkpoint ${written.name}`,
+      `saved this node's replica of pool ${definition.name}, at entry ${pointText(point)}, ` +
+        `as checkpoint ${written.name}`,
     );
   } finally {
     await replica.close();

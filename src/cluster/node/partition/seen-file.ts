@@ -27,7 +27,8 @@ export class SeenFile implements SeenPoint {
     point: StoredPoint | undefined,
     private readonly log: Log,
   ) {
-    this.#point = this.#written = point;
+    this.#point = point;
+    this.#written = point;
   }
 
   static async open(folder: string, log: Log): Promise<SeenFile> {
@@ -54,7 +55,8 @@ export class SeenFile implements SeenPoint {
   async #write(): Promise<void> {
     try {
       if (this.#written === undefined) await mkdir(dirname(this.path), { recursive: true, mode: 0o700 });
-      for (let point = this.#point; point !== this.#written; point = this.#point) {
+      while (this.#point !== this.#written) {
+        const point = this.#point;
         const content = Buffer.from(JSON.stringify(point).padEnd(FILE_BYTES));
         await writeFile(this.path, content, { flag: constants.O_WRONLY | constants.O_CREAT, mode: 0o600 });
         this.#written = point;

@@ -32,7 +32,7 @@ import {
 } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Scope } from '../../../pool/config/cluster-settings.js';
 
-const NAME = 's3';
+const S3 = 's3';
 const ALERTS = 'alerts';
 const SCHEDULE = 'snapshot-schedule';
 
@@ -47,14 +47,18 @@ export function withSharedSettings(
   { host, port, tls, trustedProxies }: OwnS3Settings,
   { settings }: Pick<Registry, 'settings'>,
 ): S3Settings {
-  const stored = settings.get(NAME);
+  const stored = settings.get(S3);
   const shared =
     stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
-  return { host, port, ...(tls && { tls }), ...(trustedProxies && { trustedProxies }), ...shared };
+  const own: OwnS3Settings = { host, port };
+  if (tls) own.tls = tls;
+  if (trustedProxies) own.trustedProxies = trustedProxies;
+  return { ...own, ...shared };
 }
 
 export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Promise<void> {
-  await kv.transact([], [{ put: SETTINGS_PREFIX + NAME, value: encodeRecord(v.parse(sharedSchema, settings)) }]);
+  const value = encodeRecord(v.parse(sharedSchema, settings));
+  await kv.transact([], [{ put: SETTINGS_PREFIX + S3, value }]);
 }
 
 /** Replaces a setting. `edit` runs again if another node has changed the setting meanwhile. */
@@ -63,11 +67,13 @@ async function change<T>(
   name: string,
   edit: (registry: Registry) => { value: Buffer; result: T },
 ): Promise<T> {
-  for (const key = SETTINGS_PREFIX + name; ;) {
+  const key = SETTINGS_PREFIX + name;
+  for (;;) {
     const registry = await readRegistry(kv);
     const { value, result } = edit(registry);
     const unchanged = { key, modRevision: registry.settings.get(name)?.modRevision ?? 0 };
-    if ((await kv.transact([unchanged], [{ put: key, value }])).succeeded) return result;
+    const { succeeded } = await kv.transact([unchanged], [{ put: key, value }]);
+    if (succeeded) return result;
   }
 }
 
@@ -75,8 +81,9 @@ function receiverList({ settings }: Registry, keys: PoolKeys | undefined): Recei
   const stored = settings.get(ALERTS);
   const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
   if (stored === undefined) return noReceivers();
-  const value =
-    cipher === undefined ? stored.value : (cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0));
+  if (cipher === undefined) return decodeRecord(receiverListSchema, stored);
+  // An empty value makes `decodeRecord` report the damage.
+  const value = cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0);
   return decodeRecord(receiverListSchema, { ...stored, value });
 }
 
@@ -94,16 +101,15 @@ export function changeSharedReceivers(
     const list = receiverList(registry, keys);
     const result = edit(list);
     const plain = encodeRecord(list);
-    return {
-      result,
-      value: cipherFor(ALERTS, { keys, random: systemRandom })?.seal(plain, Buffer.from(ALERTS)) ?? plain,
-    };
+    const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
+    const value = cipher?.seal(plain, Buffer.from(ALERTS)) ?? plain;
+    return { result, value };
   });
 }
 
 function sharedSchedule({ settings }: Registry): Schedule | undefined {
   const stored = settings.get(SCHEDULE);
-  return stored && decodeRecord(scheduleReportSchema, stored);
+  return stored === undefined ? undefined : decodeRecord(scheduleReportSchema, stored);
 }
 
 export function changeSharedSchedule(kv: KeyValueStore, counts: ScheduleChange): Promise<Schedule> {

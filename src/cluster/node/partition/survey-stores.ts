@@ -40,12 +40,14 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
   const { superblock, epochs } = await withDirectory(objectOpener(connect), address, async (directory) => {
     const found = await readSuperblock(directory);
     const { current } = await readLineage(directory, { poolId: found.membership.poolId, voter: found.diskNumber });
-    const segments = (await directory.list(SEGMENT_DIRECTORY)).flatMap((name) => parseSegmentName(name) ?? []);
+    const names = await directory.list(SEGMENT_DIRECTORY);
+    const segments = names.flatMap((name) => parseSegmentName(name) ?? []);
     return {
       superblock: found,
       epochs: [found.membership.epoch, current?.record.followed?.epoch ?? 0, ...segments.map(segmentEpoch)],
     };
   });
+
   const manifests: Manifest[] = [];
   const { point: mark } = await withStore(connect, address, async (client) => {
     for (const name of await listRuns(client)) {
@@ -57,7 +59,9 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
     }
     return readMarks(client, superblock.membership.poolId);
   });
-  return { address, superblock, manifests, mark, epoch: epochs.reduce((a, b) => Math.max(a, b), mark?.epoch ?? 0) };
+
+  const epoch = epochs.reduce((a, b) => Math.max(a, b), mark?.epoch ?? 0);
+  return { address, superblock, manifests, mark, epoch };
 }
 
 /**
@@ -68,7 +72,8 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
   const failures = new Map<string, OperatingError>();
   const stores: SurveyedStore[] = [];
   const asked = new Set<string>();
-  for (let next = addresses; next.length > 0;) {
+  let next = addresses;
+  while (next.length > 0) {
     for (const address of next) asked.add(address);
     const survey = (address: string): Promise<unknown> =>
       surveyStore(connect, address).then(
@@ -80,6 +85,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
     const named = stores[0]?.superblock.membership.members ?? [];
     next = dataPlaces(named).filter((address) => !asked.has(address));
   }
+
   for (const failure of failures.values()) {
     if (failure.code === 'ENOTSUP') throw failure;
   }
@@ -90,12 +96,14 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
       hint: 'Give the addresses of the stores with --disk.',
     });
   }
+
   const partition = describePartition(newest.superblock);
   const { poolId, members } = partition.membership;
   const other = stores.find(({ superblock }) => superblock.membership.poolId !== poolId);
   if (other !== undefined) {
     throw new OperatingError('EINVAL', `${other.address} and ${newest.address} belong to different pools`);
   }
+
   const own = stores.filter(({ address }) => members.some(({ directory }) => directory === address));
   const runs = new Map<string, Run>();
   for (const { address, manifests } of own) {
@@ -104,6 +112,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
       runs.set(manifest.name, { ...manifest, stores: holders, logBytes: 0, durationMs: 0 });
     }
   }
+
   return {
     ...partition,
     superblocks: stores.map(({ superblock }) => superblock),
@@ -113,7 +122,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
       .sort(compareStored)
       .at(-1),
     epoch: Math.max(...stores.map(({ epoch }) => epoch)),
-    missingAddresses: members.flatMap(({ directory }) => (failures.has(directory) ? [directory] : [])),
+    missingAddresses: members.map(({ directory }) => directory).filter((address) => failures.has(address)),
     missing: members.flatMap(({ directory, state }) => {
       const failure = failures.get(directory);
       return failure === undefined || state === 'failed' ? [] : [`${directory}: ${failure.message}`];

@@ -25,8 +25,10 @@ const WORST_FIRST = ['failing', 'endangered', 'degraded', 'unknown'] as const;
 async function askLeader(peers: Peers, partition: number): Promise<StatusReport> {
   const { view, clock } = peers;
   // Without etcd, the node knows only who led earlier (I8).
-  const obstacle = view.failure ?? (view.leaderOf(partition) === undefined ? view.whyLeaderless(partition) : undefined);
+  if (view.failure !== undefined) throw view.failure;
+  const obstacle = view.leaderOf(partition) === undefined ? view.whyLeaderless(partition) : undefined;
   if (obstacle !== undefined) throw obstacle;
+
   const socket = await peers.attempt(partition, 'control');
   const cancel = limitWait(clock, STATUS_MS, () =>
     socket.destroy(new OperatingError('ETIMEDOUT', 'its leader took too long')),
@@ -39,6 +41,12 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
   }
 }
 
+/** Subtracts the failing stores from a partition's own figure, but does not take it below zero. */
+function remainingTolerance(disksMayFail: number | null, failingStores: number): number | null {
+  if (disksMayFail === null || disksMayFail <= 0) return disksMayFail;
+  return Math.max(0, disksMayFail - failingStores);
+}
+
 export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
   const { registry } = view;
   const { config, nodes, alive } = registry;
@@ -47,12 +55,13 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
   const hosts = known === undefined ? [] : hostReports(known);
   // A partition learns only by reading that a store has lost shards.
   const failing = hosts.filter(({ health }) => health === 'failing').length;
+
   const backupsOf = new Map<number, StatusReport['backups']>();
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
     const leader = view.leaderOf(partition)?.name ?? null;
-    const lagging = holderReports(registry, partition).flatMap(({ node, state }) =>
-      state === 'behind' && node !== leader ? node : [],
-    );
+    const lagging = holderReports(registry, partition)
+      .filter(({ node, state }) => state === 'behind' && node !== leader)
+      .map(({ node }) => node);
     const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
     try {
       const {
@@ -71,7 +80,7 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
         health,
         error: null,
         problems: problems.slice(0, PROBLEMS_MAX),
-        disks_may_fail: disks_may_fail && Math.max(Math.min(0, disks_may_fail), disks_may_fail - failing),
+        disks_may_fail: remainingTolerance(disks_may_fail, failing),
         used_bytes,
         dedup_saved_bytes: dedup?.saved_bytes ?? null,
         objects,
@@ -91,6 +100,7 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
       };
     }
   };
+
   const answers = await Promise.all(partitionsOf(view).map(statusOf));
   const gaps = backupGaps(
     config.name,
@@ -102,16 +112,17 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
     const problems = [...each.problems, { code: 'no-backup', health: 'degraded', message } as const];
     return { ...each, health: each.health === 'good' ? 'degraded' : each.health, problems };
   });
+
   const offline = [...nodes.keys()].filter((node) => !alive.has(node));
   const full = [...nodes.keys()].filter((node) => alive.get(node)?.full === true);
-  const hostProblems = hosts.flatMap(({ name: host, online, problems }) =>
-    (online ? problems : ['It is offline.', ...problems]).slice(0, PROBLEMS_MAX).map((message) => ({ host, message })),
-  );
+  const hostProblems = hosts.flatMap(({ name: host, online, problems }) => {
+    const messages = online ? problems : ['It is offline.', ...problems];
+    return messages.slice(0, PROBLEMS_MAX).map((message) => ({ host, message }));
+  });
+
   const impaired = [...offline, ...full, ...hostProblems, ...partitions.flatMap((each) => each.lagging_nodes)];
-  const found = [
-    ...partitions.map(({ health, error }) => (error === null ? health : 'failing')),
-    ...impaired.map(() => 'degraded'),
-  ];
+  const found = partitions.map(({ health, error }) => (error === null ? health : 'failing'));
+  if (impaired.length > 0) found.push('degraded');
   if (failing > 0) found.push('endangered');
   return {
     cluster: config.name,

@@ -65,17 +65,15 @@ export function nodeRecords({ folders, cluster, keys, view }: RecordsOptions, st
     },
     audit({ partition, filter, from }) {
       const cipher = cipherFor('audit', { keys: partitionKeys(keys, partition), random: systemRandom });
-      return new AuditSearch(poolPaths(folders, poolOf(partition)).audit, filter, systemClock, cipher).resumablePage(
-        from,
-      );
+      const search = new AuditSearch(poolPaths(folders, poolOf(partition)).audit, filter, systemClock, cipher);
+      return search.resumablePage(from);
     },
     async events({ partition, after, limit }) {
       const state = await stateOf(partition);
       // A history that has begun again has new ids.
-      return {
-        since: state.since,
-        items: eventsAfter(state, after && (after.since === state.since ? after.id : 0), limit),
-      };
+      const hasBegunAgain = after !== undefined && after.since !== state.since;
+      const afterId = hasBegunAgain ? 0 : after?.id;
+      return { since: state.since, items: eventsAfter(state, afterId, limit) };
     },
     async deliveries({ partition, receivers }) {
       const state = await stateOf(partition);

@@ -89,7 +89,7 @@ export class WholeClusterService implements WholeCluster {
     const { items, missing } = await this.#fromPlaces(
       (place) => isChosen(place) && (from === undefined || placeKey(place) in from),
       (call, place) => call('audit', { partition: place.partition, filter, from: from?.[placeKey(place)] }),
-      from && new Set(Object.keys(from).map((key) => key.replace(/\/\d+$/, ''))),
+      from === undefined ? undefined : new Set(Object.keys(from).map(nodeOfPlaceKey)),
     );
     return { ...mergePages(items), missing };
   }
@@ -99,23 +99,24 @@ export class WholeClusterService implements WholeCluster {
       call('events', {
         partition: place.partition,
         limit,
-        after: after && (after[placeKey(place)] ?? { since: 0, id: 0 }),
+        after: after === undefined ? undefined : (after[placeKey(place)] ?? { since: 0, id: 0 }),
       }),
     );
+
     const all = histories.flatMap(({ items, since, ...place }) => {
       // Each history keeps its order even if a clock has gone back, or the cursor would skip events.
       let order = 0;
-      return items.map((event) => ({
-        since,
-        order: (order = Math.max(order, event.time)),
-        event: { ...event, ...place },
-      }));
+      return items.map((event) => {
+        order = Math.max(order, event.time);
+        return { since, order, event: { ...event, ...place } };
+      });
     });
-    const passed = all.sort((a, b) => a.order - b.order).slice(0, after && limit);
-    const next = {
-      ...after,
-      ...Object.fromEntries(passed.map(({ since, event }) => [placeKey(event), { since, id: event.id }])),
-    };
+    all.sort((a, b) => a.order - b.order);
+
+    // With a cursor the caller gets the oldest events after it. Without one it gets the newest, and skips the rest.
+    const passed = after === undefined ? all : all.slice(0, limit);
+    const next = { ...after };
+    for (const { since, event } of passed) next[placeKey(event)] = { since, id: event.id };
     return { items: passed.slice(-limit).map(({ event }) => event), next, missing };
   }
 
@@ -136,19 +137,22 @@ export class WholeClusterService implements WholeCluster {
         missing.push({ node: null, partition, reason: 'it has no leader, so it sends no alerts' });
       }
     }
+
     const total = (at: number): DeliveryReport => {
-      const all = leaders.flatMap(({ node, reports }) =>
-        reports.slice(at, at + 1).map((report) => ({ node, ...report })),
-      );
+      const all = leaders.flatMap(({ node, reports }) => {
+        const report = reports[at];
+        return report === undefined ? [] : [{ node, ...report }];
+      });
       const sum = (field: 'pending' | 'failures' | 'dropped'): number =>
         all.reduce((count, each) => count + each[field], 0);
       const failed = all.find(({ error }) => error !== null);
+      const lastDelivery = Math.max(0, ...all.map((each) => each.delivered_at ?? 0));
       return {
         pending: sum('pending'),
         failures: sum('failures'),
         dropped: sum('dropped'),
         error: failed === undefined ? null : `on node "${failed.node}", ${failed.error}`,
-        delivered_at: Math.max(0, ...all.map((each) => each.delivered_at ?? 0)) || null,
+        delivered_at: lastDelivery === 0 ? null : lastDelivery,
       };
     };
     return { items: receivers.map((receiver, at) => ({ ...receiverReport(receiver), ...total(at) })), missing };
@@ -156,9 +160,10 @@ export class WholeClusterService implements WholeCluster {
 
   async testReceivers(id: number | undefined): ReturnType<WholeCluster['testReceivers']> {
     const receivers = chooseReceivers(await this.#receivers(), id);
-    return this.#fromNodes(async (call, node) =>
-      (await call('test', receivers)).map((result) => ({ ...result, node })),
-    );
+    return this.#fromNodes(async (call, node) => {
+      const results = await call('test', receivers);
+      return results.map((result) => ({ ...result, node }));
+    });
   }
 
   changeSchedule(counts: ScheduleChange): Promise<Schedule> {
@@ -172,7 +177,7 @@ export class WholeClusterService implements WholeCluster {
 
   #chosen(wanted: number | undefined): (place: Place) => boolean {
     if ((wanted ?? 0) >= this.options.view.partitions) refuse('ENOENT', `the cluster has no partition ${wanted}`);
-    return ({ partition }) => partition === (wanted ?? partition);
+    return ({ partition }) => wanted === undefined || partition === wanted;
   }
 
   /** Asks each node about each partition of which it has records. */
@@ -184,11 +189,12 @@ export class WholeClusterService implements WholeCluster {
     const failed: Missing[] = [];
     const { items, missing } = await this.#fromNodes(async (call, node) => {
       const answers: (Place & T)[] = [];
-      for (const place of (await call('partitions', undefined))
-        .map((partition) => ({ node, partition }))
-        .filter(isWanted)) {
+      const partitions = await call('partitions', undefined);
+      const places = partitions.map((partition) => ({ node, partition })).filter(isWanted);
+      for (const place of places) {
         try {
-          answers.push({ ...place, ...(await ask(call, place)) });
+          const answer = await ask(call, place);
+          answers.push({ ...place, ...answer });
         } catch (thrown) {
           failed.push({ ...place, reason: asOperatingError(thrown).message });
         }
@@ -212,7 +218,8 @@ export class WholeClusterService implements WholeCluster {
         return [];
       }
     });
-    return { items: (await Promise.all(answers)).flat(), missing };
+    const lists = await Promise.all(answers);
+    return { items: lists.flat(), missing };
   }
 
   #connect(name: string): Promise<Socket> {
@@ -227,10 +234,18 @@ export class WholeClusterService implements WholeCluster {
   }
 }
 
+/** A key has the form NODE/PARTITION. */
+function nodeOfPlaceKey(key: string): string {
+  return key.replace(/\/\d+$/, '');
+}
+
 function callsInTime(socket: Socket): Calling<Records> {
   const call = callsOver<Records>(socket);
-  return (name, argument) =>
-    call(name, argument).finally(
-      limitWait(systemClock, CALL_MS, () => socket.destroy(new OperatingError('ETIMEDOUT', 'it took too long'))),
+  return (name, argument) => {
+    const answer = call(name, argument);
+    const cancelTimeout = limitWait(systemClock, CALL_MS, () =>
+      socket.destroy(new OperatingError('ETIMEDOUT', 'it took too long')),
     );
+    return answer.finally(cancelTimeout);
+  };
 }
