@@ -58,7 +58,8 @@ function partitionFor({ operation: { route }, request }: Call, chosen: number): 
     });
   }
   // Only partition 0 chooses the place of a new bucket.
-  return typeof route === 'object' && 'bucket' in route && route.bucket(request) !== undefined ? 0 : chosen;
+  const namesBucket = typeof route === 'object' && 'bucket' in route && route.bucket(request) !== undefined;
+  return namesBucket ? 0 : chosen;
 }
 
 export class ConsoleService extends ConsoleRunner<ConsoleServer> {
@@ -68,7 +69,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
 
   constructor(options: ConsoleServiceOptions) {
     const { cluster } = options.definition;
-    super(options, (settings) => this.#listen(settings), cluster && { console: BEHIND_NODES });
+    super(options, (settings) => this.#listen(settings), cluster === undefined ? undefined : { console: BEHIND_NODES });
     this.#options = options;
     this.operator = new OperatorAccount(options.pool.index);
     this.#readiness = new Readiness(options.status, systemClock);
@@ -86,6 +87,13 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       import('../admin/http/api-server.js'),
     ]);
     const isDelegate = front !== undefined && front.partition !== 0;
+    const api = new ApiServer({
+      table,
+      index: pool.index,
+      clock: systemClock,
+      control: (call, name) => this.#controlPool(call, name),
+    });
+
     return startConsole({
       ...settings,
       domains: hostNamesOf(settings),
@@ -103,21 +111,15 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       random: systemRandom,
       log,
       audit,
-      backend: this.#backend(
-        new ApiServer({
-          table,
-          index: pool.index,
-          clock: systemClock,
-          control: (call, name) => this.#controlPool(call, name),
-        }),
-      ),
+      backend: this.#backend(api),
     });
   }
 
   /** Runs a request of the HTTP API. In a cluster the requests go to the node, as those of a command do. */
   async #controlPool(call: Call, name: string | undefined): Promise<unknown> {
     const { definition, front, control } = this.#options;
-    const partition = name === undefined || name === definition.name ? 0 : front?.partitionNamed(name, definition.name);
+    const isOwnPool = name === undefined || name === definition.name;
+    const partition = isOwnPool ? 0 : front?.partitionNamed(name, definition.name);
     if (partition === undefined) {
       throw new OperatingError('ENOENT', `this server has no pool "${name}"`, {
         hint: `Its pool is "${definition.name}".`,
@@ -130,7 +132,8 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
         hint: 'Run the command on that node.',
       });
     }
-    return (await front.node.clientOf(partition, call)).forward(call.request);
+    const client = await front.node.clientOf(partition, call);
+    return client.forward(call.request);
   }
 
   #backend(api: ConsoleBackend['api']): ConsoleBackend {
@@ -147,7 +150,9 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
           });
         }
         if (front === undefined) return control(call);
-        return (await front.node.clientOf(partitionFor(call, front.existing(chosen)), call)).forward(call.request);
+        const partition = partitionFor(call, front.existing(chosen));
+        const client = await front.node.clientOf(partition, call);
+        return client.forward(call.request);
       },
       delegate: front?.delegate.bind(front),
       share: ({ keyId, web }, wanted) => {
@@ -158,11 +163,12 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
             { store: front?.ranges.store ?? pool.namespace.objects, server: s3.report, clock: systemClock },
             { ...wanted, ...signer },
           );
-        return (front?.control(table.parse({ verb: 'share', ...wanted, ...signer }), local) ?? local()).catch(
-          concealExistence,
-        );
+        if (front === undefined) return local().catch(concealExistence);
+        const call = table.parse({ verb: 'share', ...wanted, ...signer });
+        return front.control(call, local).catch(concealExistence);
       },
-      forward: front && ((request, signer, target) => front.forward(request, signer, target, region())),
+      forward:
+        front === undefined ? undefined : (request, signer, target) => front.forward(request, signer, target, region()),
       record: (actor, { operation, details, failure }) =>
         audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
       metrics,

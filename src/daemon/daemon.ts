@@ -111,12 +111,13 @@ export class Daemon {
       },
     });
     this.#pool = pool;
+
     const { objects, rangeDependencies: dependencies } = pool.namespace;
-    const store =
-      this.#options.front?.wholeStore({ dependencies, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ??
-      objects;
+    const checkpoint = async () => pool.log.external?.renewCheckpoint();
+    const store = this.#options.front?.wholeStore({ dependencies, checkpoint }) ?? objects;
     objects.changes.isMountAway = () =>
       mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
+
     const audit = new AuditLog({
       folder: paths.audit,
       cipher: cipherFor('audit', environment),
@@ -126,8 +127,9 @@ export class Daemon {
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
     });
     this.#audit = audit;
+
     const { front, table = operations, sharedS3Settings, listeners } = this.#options;
-    const shared = {
+    const serverOptions = {
       folders,
       definition,
       encrypted: keys !== undefined,
@@ -138,33 +140,38 @@ export class Daemon {
       handsOver: () => this.handsOver,
     };
     const s3 = new S3Service({
-      ...shared,
+      ...serverOptions,
       store,
       sharedS3Settings,
       consoleSettings: () => this.#monitoring?.web.settings,
     });
     this.#s3 = s3;
+
     const recorder = new ControlAudit(audit.admin);
     const control = (call: Call): Promise<unknown> =>
-      recorder.run(call, () => front?.control(call, (request) => local({ ...call, request })) ?? local(call));
+      recorder.run(call, () => {
+        if (front === undefined) return runLocally(call);
+        return front.control(call, (request) => runLocally({ ...call, request }));
+      });
     const status = (): Promise<StatusReport> => this.status();
     const mounted = (): Mount | undefined => this.#session.mount;
-    const monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted });
+    const monitoring = new Monitoring({ ...serverOptions, pool, s3, table, control, status, mount: mounted });
     this.#monitoring = monitoring;
     const schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front);
     this.#schedules = schedules;
-    const services = {
+
+    const { operator } = monitoring.web;
+    // Each request adds the mount and the S3 server to these, because those two change.
+    const operationServices = {
       ...schedules,
       audit,
       tasks: this.#tasks,
       events: monitoring.events,
       metrics: monitoring,
       cluster: front,
-    };
-    const own = { status, operator: monitoring.web.operator, isServer: definition.server !== undefined };
-    const fixed = {
-      ...services,
-      ...own,
+      status,
+      operator,
+      isServer: definition.server !== undefined,
       pool,
       store,
       clock: systemClock,
@@ -176,15 +183,16 @@ export class Daemon {
       folders,
       definition,
       pool,
-      operator: own.operator,
+      operator,
     });
-    const local = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
+    const runLocally = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
       if (this.#closing !== undefined && operation.whileStopping !== true) {
         throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
       }
       if (operation.on === 'service') return operation.run(service, request, origin);
-      return operation.run({ ...fixed, mount: mounted(), server: s3.report }, request, origin);
+      return operation.run({ ...operationServices, mount: mounted(), server: s3.report }, request, origin);
     };
+
     const durable = (): Promise<void> => pool.index.durable();
     if (definition.cluster !== undefined) await front?.serveLoans(pool, definition.cluster.name);
     await front?.attach({
@@ -192,20 +200,28 @@ export class Daemon {
       durable,
       templates: must(this.#options.templatesOf, 'a partition has templates')(pool),
       // No further request follows that of another partition.
-      control: (sent, end = new AbortController()) =>
-        local({ ...table.parse(sent), connection: end.signal, caller: undefined }).finally(() => end.abort()),
+      control: (sent) => {
+        const ended = new AbortController();
+        const call = { ...table.parse(sent), connection: ended.signal, caller: undefined };
+        return runLocally(call).finally(() => ended.abort());
+      },
     });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
-    await writePid(folders, definition.name).catch(readOnly || this.#session.takesOver ? ignoreFailure : undefined);
+
+    const isPidOptional = readOnly || this.#session.takesOver;
+    await writePid(folders, definition.name).catch(isPidOptional ? ignoreFailure : undefined);
+
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint])) {
-      if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0) {
-        log('info', 'the mount of a dead daemon was removed', { path });
-      }
+      if (typeof path !== 'string' || this.#session.takesOver) continue;
+      const removed = await cleanStaleMount(path).catch(orElse(0));
+      if (removed > 0) log('info', 'the mount of a dead daemon was removed', { path });
     }
+
     this.#control = await ControlServer.open(paths.socket, table, control);
     if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
+
     if (mountpoint === undefined) {
       log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     } else {
@@ -213,6 +229,7 @@ export class Daemon {
       // After any unmount, ours or an external one, nothing is left to serve.
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
     }
+
     await monitoring.events.start(this.#lasting);
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
@@ -226,7 +243,8 @@ export class Daemon {
     this.#schedules?.lifecycle.task.start();
     void this.#schedules?.targets.start();
     if (!this.#options.mountOptions.readOnly) {
-      for (const each of [this.#schedules?.backups, this.#schedules?.scrubs]) each?.start();
+      this.#schedules?.backups.start();
+      this.#schedules?.scrubs.start();
     }
     this.#schedules?.migrations.start();
     await this.#s3?.start();
@@ -270,10 +288,8 @@ export class Daemon {
   /** Too few data disks are online to store or read a blob. */
   get lacksDisks(): boolean {
     const { diskSet } = must(this.#pool, 'the pool is open');
-    return (
-      diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk !== undefined).length <
-      diskSet.membership.k
-    );
+    const online = diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk !== undefined);
+    return online.length < diskSet.membership.k;
   }
 
   /** Names the settings on which the pool's definition and its disks disagreed. */
@@ -285,15 +301,16 @@ export class Daemon {
     const { definition, mountOptions } = this.#options;
     const pool = must(this.#pool, 'an open pool has a status');
     const start = this.#started ? {} : { starting: true };
+    const whereabouts = await this.#session.whereabouts();
     const report = await reportPool({
       pool,
       name: definition.name,
-      ...(await this.#session.whereabouts()),
+      ...whereabouts,
       ...(!this.#lasting && { work: this.#work }),
       served: this.#lasting,
       s3: this.#s3,
       audit: this.#audit,
-      snapshots: this.#schedules && (await reportSnapshots(pool, this.#schedules.scheduler)),
+      snapshots: this.#schedules === undefined ? undefined : await reportSnapshots(pool, this.#schedules.scheduler),
       copies: this.#schedules?.backups,
       targets: await this.#schedules?.targets.reports(),
       stateFolder: this.#options.folders.state,
@@ -302,13 +319,11 @@ export class Daemon {
       endsBecause: this.#session.endsBecause,
       frontEnd: this.#session.mount === undefined ? null : reportFrontEnd(this.#session.mount, loopDelay()),
     });
-    const uploads = summariseUploads((await pool.namespace.objects.uploads.totals()).values());
-    return {
-      ...(this.#monitoring?.events.annotate(report) ?? report),
-      ...start,
-      uploads,
-      console: this.#monitoring?.web.report ?? null,
-    };
+
+    const uploadTotals = await pool.namespace.objects.uploads.totals();
+    const uploads = summariseUploads(uploadTotals.values());
+    const annotated = this.#monitoring?.events.annotate(report) ?? report;
+    return { ...annotated, ...start, uploads, console: this.#monitoring?.web.report ?? null };
   }
 
   /**
@@ -363,18 +378,16 @@ export class Daemon {
   async handOver(command: readonly string[]): Promise<void> {
     if (!this.#served) this.#needMount();
     const mount = this.#session.mount;
-    if (
-      (mount === undefined && !this.#served) ||
-      this.#stopping !== undefined ||
-      this.#closing !== undefined ||
-      this.handsOver
-    ) {
+    const isStarting = mount === undefined && !this.#served;
+    const isStopping = this.#stopping !== undefined || this.#closing !== undefined || this.handsOver;
+    if (isStarting || isStopping) {
       throw new OperatingError('EBUSY', 'the daemon is starting or stopping');
     }
     if (mount === undefined) {
       this.#handedOver = { connection: undefined, command };
       return this.#close();
     }
+
     this.#handingOver = true;
     try {
       // The work in progress ends first, because the commit path refuses its changes once the mount is suspended.
@@ -391,6 +404,7 @@ export class Daemon {
     } finally {
       this.#handingOver = false;
     }
+
     // Include unlinked files, because the programs that have them open continue to use them.
     const { namespace } = must(this.#pool, 'it is mounted');
     await namespace.syncAll(true).catch(ignoreFailure);
@@ -500,29 +514,30 @@ export class Daemon {
   }
 
   #service(pool: Pool, s3: S3Service, monitoring: Monitoring): Service {
-    const { mountpoint, mountOptions } = this.#options;
     const served = this.#served;
     return {
       status: () => this.status(),
-      writers: async () =>
-        served
-          ? { mountpoint: null, paths: [] }
-          : { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) },
+      writers: async () => {
+        if (served) return { mountpoint: null, paths: [] };
+        const mountpoint = await this.#needPlace();
+        const paths = await pathsOf(pool.index, systemClock, this.#writers());
+        return { mountpoint, paths };
+      },
       release: () => {
         this.release();
         return (this.#control?.connections ?? 0) > 1;
       },
       restart: (command) => this.handOver(command).then(() => served),
       stop: async (lazy) => {
-        if (!served && !(lazy && this.#work === SERVED_BACKUP)) this.#needMount();
+        const stopsServedBackup = lazy && this.#work === SERVED_BACKUP;
+        if (!served && !stopsServedBackup) this.#needMount();
         const stalled = watchStalls(pool.diskSet);
         await this.stop(lazy);
         return { stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served };
       },
       stopProgress: () => ({
-        step: this.#closing !== undefined ? 'closing' : this.#stopping !== undefined ? 'unmounting' : 'serving',
-        opened_for:
-          mountpoint !== undefined ? 'mount' : served ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
+        step: this.#stopStep,
+        opened_for: this.#openedFor,
         ...reportUnwritten(pool),
       }),
       configureS3: async (settings) => {
@@ -538,6 +553,18 @@ export class Daemon {
       alerts: monitoring.alerts,
       clusterReport: () => refuse('EINVAL', 'the pool is not a cluster'),
     };
+  }
+
+  get #stopStep(): 'closing' | 'unmounting' | 'serving' {
+    if (this.#closing !== undefined) return 'closing';
+    return this.#stopping === undefined ? 'serving' : 'unmounting';
+  }
+
+  get #openedFor(): 'mount' | 'serving' | 'reading' | 'command' {
+    const { mountpoint, mountOptions } = this.#options;
+    if (mountpoint !== undefined) return 'mount';
+    if (this.#served) return 'serving';
+    return mountOptions.readOnly ? 'reading' : 'command';
   }
 
   /** Returns the current path of the mount. */

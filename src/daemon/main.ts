@@ -119,9 +119,10 @@ async function serve(daemon: Daemon, manager: ServiceManager, first: StatusRepor
   await manager.ready(systemClock, summaryOf(first));
   // The service manager keeps the connection, so that the mount and its open files survive if this process is killed.
   if (daemon.connection !== undefined) await manager.keep(systemClock, CONNECTION_NAME, daemon.connection);
-  const end = startWatchdog({ probe: () => daemon.probe(), summary }, manager, systemClock);
+
+  const stopWatchdog = startWatchdog({ probe: () => daemon.probe(), summary }, manager, systemClock);
   void daemon.closing.then(() => {
-    end();
+    stopWatchdog();
     if (daemon.handedOver !== undefined) {
       manager.reloading();
       return;
@@ -135,14 +136,14 @@ async function serve(daemon: Daemon, manager: ServiceManager, first: StatusRepor
 /** Tells the command that started the daemon that it is ready, and what the user should know. */
 async function reportReady(daemon: Daemon, { disks, problems, s3 }: StatusReport): Promise<void> {
   const offline = disks.filter(({ present }) => !present);
+  const diskMessages = offline.map(({ path, reason }) =>
+    reason === null ? `disk ${path} is offline` : `disk ${path} is offline: ${reason}`,
+  );
+  const s3Messages = problems.filter(({ code }) => code === 's3').map(({ message }) => message);
   await notifyLauncher({
     ready: {
       readOnlyReason: daemon.readOnlyReason ?? null,
-      messages: [
-        ...offline.map(({ path, reason }) => `disk ${path} is offline${reason === null ? '' : `: ${reason}`}`),
-        ...daemon.settingsNotices,
-        ...problems.filter(({ code }) => code === 's3').map(({ message }) => message),
-      ],
+      messages: [...diskMessages, ...daemon.settingsNotices, ...s3Messages],
       endpoint: s3?.endpoint ?? undefined,
     },
   });
@@ -171,28 +172,32 @@ interface ProcessState {
 /** Replaces this process with the next daemon, if the one that has stopped asked for that. */
 function handOver(daemon: Daemon, { stops, keys, listeners, manager, log }: ProcessState): void {
   const { handedOver } = daemon;
+  if (handedOver === undefined) return;
   // Without a connection nothing is mounted, so a stop that was asked for is complete.
-  if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
-    const next = { connection: handedOver.connection, stop: stops.waiting, keys, listeners };
-    const error = execNextDaemon(next, handedOver.command);
-    // Programs that use the mount must not wait for a process that may be unable to exit.
-    manager?.discard(CONNECTION_NAME);
-    die(log, error.message);
-  }
+  if (handedOver.connection === undefined && stops.waiting) return;
+
+  const next = { connection: handedOver.connection, stop: stops.waiting, keys, listeners };
+  const error = execNextDaemon(next, handedOver.command);
+  // Programs that use the mount must not wait for a process that may be unable to exit.
+  manager?.discard(CONNECTION_NAME);
+  die(log, error.message);
 }
 
-async function main([name = '', mountpoint = '', options = '', work]: readonly string[]): Promise<number> {
+async function main(args: readonly string[]): Promise<number> {
+  const [name = '', mountpoint = '', options = '', work] = args;
   // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
   const lasting = work === undefined || work === SERVE;
   const folders = await settleState(ownFolders(), name);
   let keys: PoolKeys | undefined;
   let isEncrypted = false;
-  const log = concealedLog(await stderrLog(name, poolPaths(folders, name).log), () => isEncrypted);
+  const plainLog = await stderrLog(name, poolPaths(folders, name).log);
+  const log = concealedLog(plainLog, () => isEncrypted);
   const takeover = takeoverOf(process.env, process.pid);
   const listeners = new KeptListeners(process.env);
   const stops = new StopRequests(takeover, log);
   onAnyBug((error) => die(log, 'internal error', { error }));
+
   let daemon: Daemon;
   let lead: OfflineLead | undefined;
   keepMemory(systemClock);
@@ -208,10 +213,10 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);
     const progress = progressReporter(manager);
+
     if (definition.cluster !== undefined && (work === 'check' || work === 'index import')) {
-      lead = await (
-        await import('../cluster/node/partition/lead-offline.js')
-      ).leadDefinedPartition(folders, definition, keys, log);
+      const { leadDefinedPartition } = await import('../cluster/node/partition/lead-offline.js');
+      lead = await leadDefinedPartition(folders, definition, keys, log);
     } else if (definition.cluster !== undefined) {
       const { cluster } = definition;
       if (work === undefined) {
@@ -229,6 +234,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
         { manager, notifyLauncher },
       );
     }
+
     daemon = new Daemon({
       folders,
       definition,
@@ -240,8 +246,8 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       mountOptions,
       takeover,
       listeners,
-      ...(lead && { environment: lead.environment }),
-      ...(lasting && { workingFailed: () => die(log, 'the working replica of the index has failed') }),
+      environment: lead?.environment,
+      workingFailed: lasting ? () => die(log, 'the working replica of the index has failed') : undefined,
       mountLost: () => manager?.discard(CONNECTION_NAME),
       log,
       progress,
@@ -249,16 +255,19 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     await daemon.start();
   } catch (thrown) {
     const error = asOperatingError(thrown);
-    log('error', `${work === undefined ? 'not mounted' : 'not opened'}: ${error.message}`, {
+    const outcome = work === undefined ? 'not mounted' : 'not opened';
+    log('error', `${outcome}: ${error.message}`, {
       code: error.code,
       path: error.path,
       stack: thrown instanceof Error ? thrown.stack : undefined,
     });
-    manager?.status(`Not ${work === SERVE ? 'served' : 'mounted'}: ${error.message}`);
+    const headline = work === SERVE ? 'Not served' : 'Not mounted';
+    manager?.status(`${headline}: ${error.message}`);
     await lead?.release();
     await notifyLauncher({ error: errorMessage(error) });
     return EXIT_NOT_DURABLE;
   }
+
   stops.serves(daemon);
   const status = await daemon.status();
   // The keeper restarts only a daemon that was ready, so it must learn that before the command returns.
@@ -267,6 +276,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   // The command may have exited before the `disconnect` listener was added.
   if (!process.connected) daemon.release();
   if (lasting) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
+
   try {
     await daemon.stopped;
     return EXIT_CLEAN;

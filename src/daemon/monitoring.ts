@@ -30,7 +30,7 @@ export class Monitoring {
 
   constructor(options: MonitoringOptions) {
     this.#options = options;
-    const metrics = async (): ReturnType<PoolMetrics['render']> => (await this.#startMetrics()).render();
+    const metrics = (): ReturnType<PoolMetrics['render']> => this.#renderMetrics();
     this.events = new EventService({ ...options, cluster: options.front?.shared });
     this.web = new ConsoleService({ ...options, metrics });
   }
@@ -42,10 +42,17 @@ export class Monitoring {
       if (this.web.settings !== undefined) await this.#startMetrics();
     };
     const { front } = this.#options;
-    if (front === undefined) await start();
-    // A new leader must not keep S3 waiting while the console's code loads.
-    else if (front.partition === 0) this.#starting = start();
-    else front.openConsole = () => (this.#starting ??= start());
+    if (front === undefined) {
+      await start();
+    } else if (front.partition === 0) {
+      // A new leader must not keep S3 waiting while the console's code loads.
+      this.#starting = start();
+    } else {
+      front.openConsole = () => {
+        this.#starting ??= start();
+        return this.#starting;
+      };
+    }
   }
 
   /** When this resolves, no request of the console uses the pool. */
@@ -59,7 +66,8 @@ export class Monitoring {
   async configureConsole(settings: ConsoleSettings | undefined): Promise<ConsoleReport | null> {
     await this.web.configure(settings);
     this.#options.s3.consoleChanged();
-    await (this.web.server === undefined ? this.#stopMetrics() : this.#startMetrics());
+    if (this.web.server === undefined) await this.#stopMetrics();
+    else await this.#startMetrics();
     return this.web.report;
   }
 
@@ -70,14 +78,20 @@ export class Monitoring {
 
   async history(after: number | undefined): Promise<TrafficHistory> {
     await this.#options.front?.openConsole?.();
-    return (await (this.#metrics ?? refuse('ENOTCONN', 'the traffic is sampled only while the console runs'))).history(
-      after,
-    );
+    if (this.#metrics === undefined) refuse('ENOTCONN', 'the traffic is sampled only while the console runs');
+    const metrics = await this.#metrics;
+    return metrics.history(after);
   }
 
   /** Returns the text of /metrics. */
   async text(): Promise<string> {
-    return (await (await this.#startMetrics()).render()).text;
+    const { text } = await this.#renderMetrics();
+    return text;
+  }
+
+  async #renderMetrics(): ReturnType<PoolMetrics['render']> {
+    const metrics = await this.#startMetrics();
+    return metrics.render();
   }
 
   #startMetrics(): Promise<PoolMetrics> {
@@ -90,8 +104,9 @@ export class Monitoring {
   }
 
   async #stopMetrics(): Promise<void> {
-    const metrics = this.#metrics;
+    const loading = this.#metrics;
     this.#metrics = undefined;
-    (await metrics)?.stop();
+    const metrics = await loading;
+    metrics?.stop();
   }
 }

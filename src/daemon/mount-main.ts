@@ -20,12 +20,14 @@ export async function runNodeMount(
         .catch((error: unknown) => log('error', `the unmount failed: ${asOperatingError(error).message}`));
     });
   }
+
   const summary = `Mounted at ${mountpoint}`;
   await manager?.ready(systemClock, summary);
   await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: [] } });
   // A request through the mount would wait for a leader, which a restart of this process cannot bring back.
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(summary) };
-  const endWatchdog = manager && startWatchdog(watched, manager, systemClock);
+  const endWatchdog = manager === undefined ? undefined : startWatchdog(watched, manager, systemClock);
+
   await ended;
   endWatchdog?.();
   manager?.stopping();

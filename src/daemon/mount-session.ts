@@ -10,6 +10,7 @@ import { asOperatingError, ignoreFailure } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { probePath } from '../base/native/native-fuse.js';
 import { nativeIo } from '../base/native/native-io.js';
+import type { CachedContent } from '../engine/namespace/files/takeover.js';
 import { mountBy } from '../frontend/bindings.js';
 import { takeOverFuse } from '../frontend/fuse/mount.js';
 import type { MountState } from '../frontend/fuse/session/mount-state.js';
@@ -110,8 +111,10 @@ export class MountSession {
         log('warn', `this mount will end with its daemon: ${this.#endsBecause}`);
         return undefined;
       });
+
     this.#state = await open();
-    if (this.#takeover !== undefined && (this.#state?.complete !== true || outdated)) {
+    const canContinue = this.#state?.complete === true && !outdated;
+    if (this.#takeover !== undefined && !canContinue) {
       // The kernel would show its cached state for a week.
       log('error', 'the mount of the previous daemon cannot be taken over, so the pool is mounted again', { outdated });
       for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint])) {
@@ -122,6 +125,7 @@ export class MountSession {
       this.#options.mountLost?.();
       this.#state = await open();
     }
+
     if (this.#state === undefined) return {};
     const { unsaved, written } = this.#state;
     if (this.#takeover === undefined) return { unsaved, written };
@@ -170,26 +174,30 @@ export class MountSession {
       log,
       ...(this.#state !== undefined && { state: this.#state }),
     };
+
     const takeover = this.#takeover;
     const state = this.#state;
-    const mount =
-      takeover !== undefined && state !== undefined
-        ? await takeOverFuse(takeover.connection, {
-            ...options,
-            state,
-            ...(state.hastyDeaths >= HASTY_DEATHS_MAX && {
-              loseWrite: (ino, end) => {
-                pool.namespace.takeover.loseWrite(ino, end);
-              },
-            }),
-            restore: async (cached) => {
-              const restored = new Set(await pool.namespace.takeover.restore(cached));
-              this.#lost = this.#lost.filter((ino) => !restored.has(ino));
-              // Count this daemon as an early death until it has run for `SETTLED_MS`.
-              if (!takeover.planned) state.hastyDeaths++;
-            },
-          })
-        : await mountBy(binding, options);
+    let mount: Mount;
+    if (takeover === undefined || state === undefined) {
+      mount = await mountBy(binding, options);
+    } else {
+      const restore = async (cached: CachedContent): Promise<void> => {
+        const restored = new Set(await pool.namespace.takeover.restore(cached));
+        this.#lost = this.#lost.filter((ino) => !restored.has(ino));
+        // Count this daemon as an early death until it has run for `SETTLED_MS`.
+        if (!takeover.planned) state.hastyDeaths++;
+      };
+      const loseWrite = (ino: number, end: number): void => {
+        pool.namespace.takeover.loseWrite(ino, end);
+      };
+      const failsResent = state.hastyDeaths >= HASTY_DEATHS_MAX;
+      const takeoverOptions = { ...options, state, restore };
+      mount = await takeOverFuse(
+        takeover.connection,
+        failsResent ? { ...takeoverOptions, loseWrite } : takeoverOptions,
+      );
+    }
+
     this.#mount = mount;
     void mount.closed.then(() => (this.#unmounting = true));
     await warnUnlessWritten(
@@ -211,10 +219,8 @@ export class MountSession {
   async whereabouts(): Promise<{ mountpoint: string | undefined; detachedFrom?: string | undefined }> {
     if (this.#mount === undefined) return { mountpoint: this.takesOver ? this.#options.mountpoint : undefined };
     const mountpoint = await this.#mount.place();
-    return {
-      mountpoint,
-      detachedFrom: mountpoint !== undefined || this.#unmounting ? undefined : this.#mount.mountpoint,
-    };
+    const isDetached = mountpoint === undefined && !this.#unmounting;
+    return { mountpoint, detachedFrom: isDetached ? this.#mount.mountpoint : undefined };
   }
 
   /** Sends a statfs(2) through the mount at `place`. Concurrent calls share one request. */
@@ -244,10 +250,13 @@ export class MountSession {
       this.#unmounting = lazy && asOperatingError(error).code === 'EBUSY';
       if (!this.#unmounting) throw error;
     }
+
     this.#options.log('warn', 'the mount is in use, so it is being detached', { mountpoint: mount.mountpoint });
     const ended = mount.unmount({ lazy: true });
     const late = systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late' as const);
-    if ((await Promise.race([ended, late])) !== 'late') return;
+    const outcome = await Promise.race([ended, late]);
+    if (outcome !== 'late') return;
+
     // Have the kernel write back the files that stay open before the connection is aborted.
     for (const ino of writers()) mount.forget(ino);
     await Promise.race([mount.forgotten(), systemClock.sleep(LAZY_LIMIT_MS)]);

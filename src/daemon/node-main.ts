@@ -17,6 +17,7 @@ export async function runNode(options: NodeOptions, { manager, notifyLauncher }:
   const { keys, log } = options;
   const node = new ClusterNode(options);
   await node.start();
+
   let signalled = false;
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
     process.on(signal, () => {
@@ -25,20 +26,27 @@ export async function runNode(options: NodeOptions, { manager, notifyLauncher }:
       node.stop().catch(ignoreFailure);
     });
   }
+
   await manager?.ready(systemClock, node.summary);
   await notifyLauncher({ ready: { readOnlyReason: null, messages: [], endpoint: node.endpoint } });
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(node.summary) };
-  const endWatchdog = manager && startWatchdog(watched, manager, systemClock);
+  const endWatchdog = manager === undefined ? undefined : startWatchdog(watched, manager, systemClock);
+
   await node.closing;
   endWatchdog?.();
   if (node.nextCommand === undefined) manager?.stopping();
   else manager?.reloading();
-  const failure = await node.stopped.then(() => undefined, asOperatingError);
+  let failure = await node.stopped.then(() => undefined, asOperatingError);
   await node.endControl();
-  const nextCommand = (): readonly string[] | undefined => (signalled ? undefined : node.nextCommand);
-  const next = nextCommand();
-  const error = failure ?? (next && execNextDaemon({ connection: undefined, stop: false, keys }, next));
-  if (error === undefined) log('info', 'the node has stopped');
-  else log('error', `the node did not stop cleanly: ${error.message}`);
-  return error === undefined ? 0 : 1;
+
+  // A signal cancels a restart. `execNextDaemon` returns only if it fails.
+  if (failure === undefined && !signalled && node.nextCommand !== undefined) {
+    failure = execNextDaemon({ connection: undefined, stop: false, keys }, node.nextCommand);
+  }
+  if (failure !== undefined) {
+    log('error', `the node did not stop cleanly: ${failure.message}`);
+    return 1;
+  }
+  log('info', 'the node has stopped');
+  return 0;
 }

@@ -27,11 +27,12 @@ const FREE_INODES_MIN = 8;
 
 async function isSystemDiskError({ code, path }: OperatingError, folder: string): Promise<boolean> {
   if (['ENOSPC', 'EDQUOT', 'EROFS'].includes(code) && path?.startsWith(folder) === true) return true;
-  const state = code === 'EBUSY' || code === 'ENXIO' ? undefined : await fileSystemState(folder);
-  return (
-    state !== undefined &&
-    (state.readOnly || state.freeBytes < FREE_BYTES_MIN || (state.freeInodes ?? Infinity) < FREE_INODES_MIN)
-  );
+  if (code === 'EBUSY' || code === 'ENXIO') return false;
+
+  const state = await fileSystemState(folder);
+  if (state === undefined) return false;
+  const lacksInodes = (state.freeInodes ?? Infinity) < FREE_INODES_MIN;
+  return state.readOnly || state.freeBytes < FREE_BYTES_MIN || lacksInodes;
 }
 
 interface Start {
@@ -59,10 +60,11 @@ async function openLocalPool(
     if (error.code !== 'EBUSY') await refuseFilesOfRoot(folders, definition);
     if (!(await isSystemDiskError(error, folders.state))) throw error;
     if (!options.readOnly && !takesOver) {
-      const hint =
-        `${error.hint ?? ''} While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`.trim();
+      const advice = `While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`;
+      const hint = `${error.hint ?? ''} ${advice}`.trim();
       throw new OperatingError(error.code, error.message, { path: error.path, hint, cause: error });
     }
+
     log('warn', `the working replica is kept in shared memory: ${error.message}`);
     return openPool({
       ...options,
@@ -93,7 +95,6 @@ export function openDaemonPool(
   const open = (): Promise<Pool> => openLocalPool(folders, options, { takesOver: session.takesOver, workingFailed });
   // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition
   // has a lease.
-  return session.takesOver || definition.cluster !== undefined
-    ? open()
-    : openWhenFree(folders, definition, staysOpen, open);
+  if (session.takesOver || definition.cluster !== undefined) return open();
+  return openWhenFree(folders, definition, staysOpen, open);
 }

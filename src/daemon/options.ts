@@ -13,14 +13,14 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
   /** Whether `start` fails if S3 is enabled and its server cannot start. */
   readonly needsS3?: boolean;
   /** Called if the working replica fails. The next daemon builds a new one. */
-  readonly workingFailed?: () => void;
+  readonly workingFailed?: (() => void) | undefined;
   readonly progress: (text: string) => void;
   /** Connects a partition with the rest of its cluster. */
   readonly front?: PartitionFront | undefined;
   /** It comes with `front`, and copies a partition's settings to a new one. */
   readonly templatesOf?: (pool: Pool) => Templates;
   /** The environment of a partition. The default is that of a pool on this machine. */
-  readonly environment?: PoolEnvironment;
+  readonly environment?: PoolEnvironment | undefined;
   /** The default is the table of all operations. */
   readonly table?: OperationTable;
 }

@@ -107,12 +107,14 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const definition = await readDefinition(folders, pool);
   const { name, partition, etcd, node } = must(definition.cluster, 'a node starts only the daemons of partitions');
   const kv = await connectEtcd(etcd, name, { log });
-  const orphaned = async (): Promise<void> => {
+
+  const resignAndExit = async (): Promise<void> => {
     await Promise.race([resign(kv, partition, revision).catch(ignoreFailure), systemClock.sleep(RESIGN_MS)]);
     die(log, 'the node has ended', EXIT_FAILED);
   };
-  process.on('disconnect', () => void orphaned());
-  if (!process.connected) await orphaned();
+  process.on('disconnect', () => void resignAndExit());
+  if (!process.connected) await resignAndExit();
+
   const leadership = await openLeadership({ kv, partition, revision, clock: systemClock });
   void leadership.lost.then(({ message }) => die(log, message, EXIT_FAILED));
   const lock = await takeLocalLock(folders, pool, 'replica');
@@ -125,6 +127,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
       return view.secret;
     },
   });
+
   const keys = partitionKeys(clusterKeys, partition);
   const workingFailed = (): never => die(log, 'the working replica of the index has failed', EXIT_FAILED);
   const whenFull = new FullEtcd();
@@ -140,7 +143,9 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     whenFull,
     logBytesMax,
   });
+
   const socketOf = (service: string): string => serviceSocket(folders, pool, service);
+  const hostProblems = await followHostProblems(kv, systemClock);
   const front = new PartitionFront({
     cluster: name,
     leadership,
@@ -148,14 +153,16 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     peers,
     masterKey: clusterKeys?.exportMaster(),
     socketOf,
-    shared: sharedWithLeader(view, clusterKeys, partition, await followHostProblems(kv, systemClock)),
+    shared: sharedWithLeader(view, clusterKeys, partition, hostProblems),
     refusal: () => whenFull.refusal,
     nodeSocket: (each) => poolPaths(ownFolders(), partitionName(name, each)).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
     log,
   });
   // It is fixed for this leadership, so that a node that joins does not restart the servers of all partitions.
-  const workers = defaultWorkers(Math.ceil(view.registry.config.partitions / Math.max(view.registry.nodes.size, 1)));
+  const nodeCount = Math.max(view.registry.nodes.size, 1);
+  const daemonsPerNode = Math.ceil(view.registry.config.partitions / nodeCount);
+  const workers = defaultWorkers(daemonsPerNode);
   const daemon = new Daemon({
     folders,
     definition,
@@ -172,26 +179,28 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     takeover: undefined,
     progress: () => undefined,
   });
+
   const starting = daemon.start();
   void whenFull.reopening.then(async () => {
     await starting.then(() => front.drain()).catch(ignoreFailure);
-    log(
-      'info',
-      `the partition is opened again, because etcd ${whenFull.refusal === undefined ? 'refuses' : 'accepts'} changes`,
-    );
+    const verb = whenFull.refusal === undefined ? 'refuses' : 'accepts';
+    log('info', `the partition is opened again, because etcd ${verb} changes`);
     nativeIo().exitAtOnce(EXIT_REOPEN);
   });
   await starting;
+
   const handOver = async (): Promise<void> => {
     await front.outlastSlowWrites();
     await daemon.stop(true);
   };
   process.on('SIGTERM', () => void handOver().catch(ignoreFailure));
   await tellNode({ ready: true });
+
   const hasSuccessor = (): boolean =>
     [...view.registry.alive].some(([other, { upToDate }]) => other !== node.name && upToDate.includes(partition));
   const stopWatching = leaveWithoutStores(daemon, hasSuccessor, log);
   void daemon.closing.then(stopWatching);
+
   try {
     await daemon.stopped;
   } finally {
@@ -216,9 +225,9 @@ async function awaitAssignment(): Promise<Assignment | undefined> {
     ];
     Promise.all(modules).catch(ignoreFailure);
   });
-  const [message] = (await Promise.race([once(process, 'message'), once(process, 'disconnect')]).finally(
-    cancel,
-  )) as unknown[];
+
+  const firstEvent = Promise.race([once(process, 'message'), once(process, 'disconnect')]);
+  const [message] = (await firstEvent.finally(cancel)) as unknown[];
   return message === undefined ? undefined : v.parse(assignmentSchema, message);
 }
 
@@ -227,14 +236,17 @@ async function main(): Promise<number> {
   // A terminal sends these to the whole process group, and the node decides how its daemons stop.
   for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
   repeatEvery(systemClock, HEARTBEAT_MS, () => tellNode({ heartbeat: true }));
+
   const clusterKeys = inheritedKeys(process.env);
   const assignment = await awaitAssignment();
   if (assignment === undefined) return 0;
   const { pool } = assignment;
   process.title = `ostraka lead ${pool}`;
-  const log = concealedLog(await stderrLog(pool, poolPaths(ownFolders(), pool).log), () => clusterKeys !== undefined);
+  const plainLog = await stderrLog(pool, poolPaths(ownFolders(), pool).log);
+  const log = concealedLog(plainLog, () => clusterKeys !== undefined);
   onAnyBug((error) => die(log, 'internal error', EXIT_BUG, { error }));
   keepMemory(systemClock, CLUSTER_GARBAGE_BYTES_MAX);
+
   try {
     await lead(assignment, log, clusterKeys);
     return 0;

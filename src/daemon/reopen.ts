@@ -24,17 +24,19 @@ export async function reopenWhenWritable(
   const state = { closed: false };
   void daemon.closing.then(() => (state.closed = true));
   let lastFailure = '';
-  for (; !state.closed; await clock.sleep(POLL_MS)) {
+  while (!state.closed) {
     const worth = await daemon.worthReopening();
     if (worth === undefined) return;
-    if (!worth) continue;
-    try {
-      if (lastFailure === '') log('info', 'a majority of the voters is back: the pool is opened again');
-      await daemon.reopen(command);
-    } catch (thrown) {
-      const { message } = asOperatingError(thrown);
-      if (message !== lastFailure) log('warn', `the pool cannot be opened again yet: ${message}`);
-      lastFailure = message;
+    if (worth) {
+      try {
+        if (lastFailure === '') log('info', 'a majority of the voters is back: the pool is opened again');
+        await daemon.reopen(command);
+      } catch (thrown) {
+        const { message } = asOperatingError(thrown);
+        if (message !== lastFailure) log('warn', `the pool cannot be opened again yet: ${message}`);
+        lastFailure = message;
+      }
     }
+    await clock.sleep(POLL_MS);
   }
 }

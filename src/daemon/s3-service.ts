@@ -11,7 +11,7 @@ import { workersWithin } from '../pool/config/memory.js';
 import { readDefinition } from '../pool/config/pool-definition.js';
 import { formatListen, type S3Settings } from '../pool/config/s3-settings.js';
 import type { RequestAudit } from '../frontend/s3/api/audit.js';
-import type { S3Server, S3ServerOptions } from '../frontend/s3/api/server.js';
+import type { S3Server } from '../frontend/s3/api/server.js';
 import { startWorkerServer, type ListenerKeeper } from '../frontend/s3/workers/worker-server.js';
 import { S3Meters, type S3Counters } from '../admin/monitoring/metrics/s3-meters.js';
 import type { ObjectStore } from '../engine/namespace/api/object-store.js';
@@ -31,7 +31,9 @@ export function defaultWorkers(
   processors = availableParallelism(),
   memoryBytes = ownMemoryBytes(),
 ): number {
-  return Math.min(Math.ceil(processors / daemons / 2), workersWithin(memoryBytes / daemons), DEFAULT_WORKERS_MAX);
+  const byProcessors = Math.ceil(processors / daemons / 2);
+  const byMemory = workersWithin(memoryBytes / daemons);
+  return Math.min(byProcessors, byMemory, DEFAULT_WORKERS_MAX);
 }
 
 function workersFor({ workers, websites }: ServerSettings): number {
@@ -40,16 +42,16 @@ function workersFor({ workers, websites }: ServerSettings): number {
 }
 
 function keeperOf({ listeners, handsOver }: S3ServiceOptions, settings: ServerSettings): ListenerKeeper | undefined {
-  const name = `${settings.websites === undefined ? 's3' : 'websites'} ${formatListen(settings)}`;
-  return (
-    listeners && {
-      take: () => listeners.take(name),
-      keep: (listener) => {
-        if (handsOver()) listeners.keep(name, listener);
-        return handsOver();
-      },
-    }
-  );
+  if (listeners === undefined) return undefined;
+  const kind = settings.websites === undefined ? 's3' : 'websites';
+  const name = `${kind} ${formatListen(settings)}`;
+  return {
+    take: () => listeners.take(name),
+    keep: (listener) => {
+      if (handsOver()) listeners.keep(name, listener);
+      return handsOver();
+    },
+  };
 }
 
 export interface S3ServiceOptions extends S3RunnerOptions {
@@ -77,7 +79,11 @@ export class S3Service extends S3Runner {
     super(options, {
       isPartition: shared !== undefined,
       settings: shared?.() ?? definition.s3,
-      read: async () => shared?.() ?? (await readDefinition(folders, definition.name)).s3,
+      read: async () => {
+        if (shared !== undefined) return shared();
+        const { s3 } = await readDefinition(folders, definition.name);
+        return s3;
+      },
       listen: (settings) => this.#listen(options, settings),
     });
     this.#listeners = options.listeners;
@@ -95,7 +101,7 @@ export class S3Service extends S3Runner {
 
   /** Undefined while S3 is not enabled. */
   get counters(): S3Counters | undefined {
-    return this.settings && this.#meters.counters(this.server);
+    return this.settings === undefined ? undefined : this.#meters.counters(this.server);
   }
 
   #listen(service: S3ServiceOptions, settings: ServerSettings): Promise<S3Server> {
@@ -106,20 +112,20 @@ export class S3Service extends S3Runner {
         auditLog?.record(request);
       },
     };
+
     const fitting = workersWithin(ownMemoryBytes());
     if ((settings.workers ?? 0) > fitting) {
       log(
         'warn',
-        `the daemon's memory is enough for ${plural(fitting, 'S3 worker')}; with more, the kernel may kill it under load`,
+        `the daemon's memory is enough for ${plural(fitting, 'S3 worker')}; ` +
+          `with more, the kernel may kill it under load`,
       );
     }
-    const processes = {
-      workers: workersFor(settings),
-      launch: (descriptors: readonly number[]) => launchWorker('s3', definition.name, descriptors),
-    };
+
     const options = {
       ...settings,
-      ...processes,
+      workers: workersFor(settings),
+      launch: (descriptors: readonly number[]) => launchWorker('s3', definition.name, descriptors),
       store,
       encrypted,
       clock: systemClock,
@@ -127,8 +133,7 @@ export class S3Service extends S3Runner {
       log,
       audit,
     };
-    const start = (cluster: Pick<S3ServerOptions, 'partition' | 'others'>): Promise<S3Server> =>
-      startWorkerServer({ ...options, ...cluster });
-    return front?.startS3(settings, start) ?? startWorkerServer({ ...options, keeper: keeperOf(service, settings) });
+    if (front !== undefined) return front.startS3(settings, (cluster) => startWorkerServer({ ...options, ...cluster }));
+    return startWorkerServer({ ...options, keeper: keeperOf(service, settings) });
   }
 }

@@ -16,41 +16,45 @@ export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targ
   readonly scrubs: Task;
 };
 
+/** The settings of the S3 server that these services obey too. */
+interface S3Rules {
+  readonly region?: string | undefined;
+  readonly blockPublicAccess?: boolean | undefined;
+}
+
 export function createSchedules(
   { pool, clock, random, log }: MigrationOptions,
   audit: Pick<AuditLog, 'recordLifecycle'>,
-  s3Settings: () =>
-    | { readonly region?: string | undefined; readonly blockPublicAccess?: boolean | undefined }
-    | undefined,
+  s3Settings: () => S3Rules | undefined,
   front?: PartitionFront,
 ): Schedules {
   const { objects, snapshots, tasks, gate } = pool.namespace;
-  const parts = { pool, clock, random, log };
+  const dependencies = { pool, clock, random, log };
   const uploadExpiryDays = (): number => (gate.undecided ? 0 : pool.settings.uploadExpiryDays);
   return {
     lifecycle: new LifecycleService({
-      ...parts,
+      ...dependencies,
       store: objects,
       namespace: pool.namespace,
       record: audit.recordLifecycle.bind(audit),
       uploadExpiryDays,
     }),
     scheduler: new SnapshotScheduler({
-      ...parts,
+      ...dependencies,
       index: pool.index,
       store: snapshots,
       inherited: front?.shared?.schedule,
-      tasks: tasks.group(parts),
+      tasks: tasks.group(dependencies),
       gate,
       bases: () => sentBases(pool.index),
     }),
-    scrubs: tasks.group(parts).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
+    scrubs: tasks.group(dependencies).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
     backups: new BackupService({
-      ...parts,
+      ...dependencies,
       cluster: front,
       blocksPublicAccess: () => s3Settings()?.blockPublicAccess === true,
     }),
-    targets: new TargetService({ ...parts, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
-    migrations: new MigrationService(parts),
+    targets: new TargetService({ ...dependencies, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
+    migrations: new MigrationService(dependencies),
   };
 }

@@ -54,29 +54,45 @@ class Server implements ServerControl {
   async start(user: string, password: string, options: ServerOptions): Promise<string[]> {
     const { folders, definition, pool, operator } = this.dependencies;
     const warnings: string[] = [];
-    const warn = (what: string) => (thrown: unknown) =>
-      void warnings.push(`${what}: ${asOperatingError(thrown).message}`);
-    warnings.push(...(await setRoot(pool.index, pool.namespace.objects.accounts, operator, user, password)));
-    await this.#setDefaults().catch(warn('the scrub schedule was not stored'));
+    const warn = (what: string, { message }: OperatingError): undefined => {
+      warnings.push(`${what}: ${message}`);
+    };
+
+    const rootWarnings = await setRoot(pool.index, pool.namespace.objects.accounts, operator, user, password);
+    warnings.push(...rootWarnings);
+    await this.#setDefaults().catch((thrown: unknown) =>
+      warn('the scrub schedule was not stored', asOperatingError(thrown)),
+    );
+
     const own = await readDefinition(folders, definition.name);
     const isNew = own.server !== undefined && own.server.restored !== true;
     const copy = isNew
-      ? await this.#readCopy().catch(warn('the settings on the disks cannot be read, so the defaults apply'))
+      ? await this.#readCopy().catch((thrown: unknown) =>
+          warn('the settings on the disks cannot be read, so the defaults apply', asOperatingError(thrown)),
+        )
       : undefined;
     if (copy?.alerts !== undefined) await restoreReceivers(folders, definition.name, copy.alerts);
+
     const wanted = withServerOptions({ s3: own.s3 ?? copy?.s3, console: own.console ?? copy?.console }, options);
     await this.service.configureS3(wanted.s3);
     await this.service.configureConsole(wanted.console);
     const website = own.website ?? copy?.website;
-    if (website !== undefined) await this.service.configureWebsites(website).catch(warn('the websites are not served'));
+    if (website !== undefined) {
+      await this.service
+        .configureWebsites(website)
+        .catch((thrown: unknown) => warn('the websites are not served', asOperatingError(thrown)));
+    }
+
     if (isNew) {
       await changeDefinition(folders, definition.name, (now) => ({
         ...now,
         website,
-        server: now.server && { ...now.server, restored: true },
+        server: now.server === undefined ? undefined : { ...now.server, restored: true },
       }));
     }
-    await this.store().catch((thrown: unknown) => void warnings.push(asOperatingError(thrown).message));
+    await this.store().catch((thrown: unknown) => {
+      warnings.push(asOperatingError(thrown).message);
+    });
     return warnings;
   }
 
@@ -85,13 +101,18 @@ class Server implements ServerControl {
     const copy = async (): Promise<void> => {
       const { server, s3, website, console } = await readDefinition(folders, definition.name);
       if (server?.restored !== true) return;
-      const json = JSON.stringify({ s3, website, console, alerts: await readReceiverList(folders, definition.name) });
-      if (json === (await this.#readRow().catch((thrown: unknown) => asOperatingError(thrown)))) return;
+      const alerts = await readReceiverList(folders, definition.name);
+      const json = JSON.stringify({ s3, website, console, alerts });
+      // A row that cannot be read is replaced.
+      const stored = await this.#readRow().catch(asOperatingError);
+      if (stored === json) return;
+
       if (!pool.index.writable) throw readOnlyError('EROFS');
       const value = encodeSetting(await pool.secrets.seal(json));
       await pool.index.transact((tx) => tx.put(serverSettingsKey(), value));
       await pool.index.durable();
     };
+
     if (definition.server === undefined) return Promise.resolve();
     return this.#storing.enqueue(copy).catch((thrown: unknown) => {
       const { code, message } = asOperatingError(thrown);
@@ -105,11 +126,12 @@ class Server implements ServerControl {
   async #readRow(): Promise<string | undefined> {
     const { index, secrets } = this.dependencies.pool;
     const value = await index.get(serverSettingsKey());
-    return value && secrets.open(decodeSetting(value));
+    return value === undefined ? undefined : secrets.open(decodeSetting(value));
   }
 
   async #readCopy(): Promise<v.InferOutput<typeof copySchema>> {
-    const parsed = v.safeParse(v.pipe(text, v.parseJson(), copySchema), (await this.#readRow()) ?? '{}');
+    const json = await this.#readRow();
+    const parsed = v.safeParse(v.pipe(text, v.parseJson(), copySchema), json ?? '{}');
     if (parsed.success) return parsed.output;
     throw new OperatingError('EBADMSG', 'they are damaged, or a newer release wrote them');
   }
@@ -118,10 +140,14 @@ class Server implements ServerControl {
     const { folders, pool } = this.dependencies;
     const { scrubIntervalMs, auditBytes } = pool.settingsStore.stored;
     if (scrubIntervalMs !== undefined) return;
-    const space = auditBytes === undefined && isOnDisk(folders.state) ? await statfs(folders.state) : undefined;
-    const fitting = space === undefined ? Infinity : Math.floor((space.blocks * space.bsize * AUDIT_SHARE) / MiB) * MiB;
-    const audit = fitting < AUDIT_BYTES_DEFAULT && { auditBytes: Math.max(AUDIT_BYTES_MIN, fitting) };
-    await pool.changeSettings({ scrubIntervalMs: SCRUB_INTERVAL_MS, ...audit });
+
+    const defaults: { scrubIntervalMs: number; auditBytes?: number } = { scrubIntervalMs: SCRUB_INTERVAL_MS };
+    if (auditBytes === undefined && isOnDisk(folders.state)) {
+      const { blocks, bsize } = await statfs(folders.state);
+      const fittingBytes = Math.floor((blocks * bsize * AUDIT_SHARE) / MiB) * MiB;
+      if (fittingBytes < AUDIT_BYTES_DEFAULT) defaults.auditBytes = Math.max(AUDIT_BYTES_MIN, fittingBytes);
+    }
+    await pool.changeSettings(defaults);
   }
 }
 
@@ -129,19 +155,17 @@ class Server implements ServerControl {
 export function withServer(service: Service, dependencies: Dependencies): Service {
   const server = new Server(service, dependencies);
   const alerts = must(service.alerts, 'a daemon has receivers of its own');
-  const stored =
-    <In, Out>(change: (wanted: In) => Promise<Out>) =>
-    async (wanted: In): Promise<Out> => {
-      const result = await change(wanted);
-      await server.store();
-      return result;
-    };
+  const thenStore = async <T>(change: Promise<T>): Promise<T> => {
+    const result = await change;
+    await server.store();
+    return result;
+  };
   return {
     ...service,
     server,
-    configureS3: stored((settings) => service.configureS3(settings)),
-    configureWebsites: stored((settings) => service.configureWebsites(settings)),
-    configureConsole: stored((settings) => service.configureConsole(settings)),
-    alerts: { receivers: () => alerts.receivers(), changeReceivers: stored((edit) => alerts.changeReceivers(edit)) },
+    configureS3: (settings) => thenStore(service.configureS3(settings)),
+    configureWebsites: (settings) => thenStore(service.configureWebsites(settings)),
+    configureConsole: (settings) => thenStore(service.configureConsole(settings)),
+    alerts: { receivers: () => alerts.receivers(), changeReceivers: (edit) => thenStore(alerts.changeReceivers(edit)) },
   };
 }

@@ -15,11 +15,10 @@ import { DESCRIPTORS } from '../frontend/s3/workers/protocol.js';
 import { becomeWorker } from './worker-setup.js';
 
 const exit = (): void => nativeIo().exitAtOnce(0);
-const node = channelOver<NodeCalls>(
-  new Socket({ fd: DESCRIPTORS.channel }).on('error', exit).on('close', exit),
-  systemClock,
-);
+const socket = new Socket({ fd: DESCRIPTORS.channel }).on('error', exit).on('close', exit);
+const node = channelOver<NodeCalls>(socket, systemClock);
 const log: Log = (level, message, detail) => node.notify('log', level, message, detail);
+
 await becomeWorker('transfer-worker', (error) => {
   log('error', 'internal error in a transfer worker', { error });
   node.sendNow();
@@ -27,6 +26,6 @@ await becomeWorker('transfer-worker', (error) => {
 // A core dump would hold content and the keys of blobs (I13).
 nativeIo().forbidCoreDumps();
 repeatEvery(systemClock, HEARTBEAT_MS, () => node.notify('alive'));
-createTransferServer({ connect: connectWithPoolTimeout, clock: systemClock, random: systemRandom, log }).listen({
-  fd: DESCRIPTORS.listener,
-});
+
+const server = createTransferServer({ connect: connectWithPoolTimeout, clock: systemClock, random: systemRandom, log });
+server.listen({ fd: DESCRIPTORS.listener });

@@ -26,8 +26,7 @@ export async function becomeWorker(
   });
   // A service shields the parent when memory runs out. The kernel should rather take a worker. A user's service has a
   // positive score.
-  if (Number(await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure)) < 0) {
-    await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
-  }
+  const oomScore = await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure);
+  if (Number(oomScore) < 0) await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
   keepMemory(systemClock, name === 'transfer-worker' ? CLUSTER_GARBAGE_BYTES_MAX : undefined);
 }
