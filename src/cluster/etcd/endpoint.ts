@@ -4,7 +4,14 @@ import { limitWait, type Clock } from '../../base/async/clock.js';
 import { identityOf, trustOf } from '../../base/net/trust.js';
 import { ETCD_PROBE_MS } from '../limits.js';
 import type { Access, Credentials } from './credentials.js';
-import { etcdFailure, isExpiredToken, refusedCertificate, type EtcdFailure } from './etcd-errors.js';
+import {
+  etcdFailure,
+  isAuthenticationOff,
+  isExpiredToken,
+  isMissingToken,
+  refusedCertificate,
+  type EtcdFailure,
+} from './etcd-errors.js';
 import { wireOf, type Method, type Responses } from './messages.js';
 
 const CHANNEL_OPTIONS = {
@@ -120,7 +127,7 @@ export class Endpoint {
       } catch (thrown) {
         const failure = etcdFailure(this.url, thrown);
         // A client without a token learns in this way that authentication was switched on.
-        if (!isExpiredToken(failure) && !failure.reason.includes('user name is empty')) throw failure;
+        if (!isExpiredToken(failure) && !isMissingToken(failure)) throw failure;
         if (this.#token === token) this.#token = undefined;
         if (renewed) throw failure;
       }
@@ -208,7 +215,7 @@ export class Endpoint {
       ({ token }) => token,
       (thrown: unknown) => {
         const failure = etcdFailure(this.url, thrown);
-        if (failure.reason.includes('authentication is not enabled')) return undefined;
+        if (isAuthenticationOff(failure)) return undefined;
         this.#token = undefined;
         throw Object.assign(failure, { unsent: true });
       },

@@ -16,7 +16,7 @@ import {
   ETCD_WATCH_PROBE_MS,
 } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
-import { etcdFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
+import { etcdFailure, HandshakeFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
 import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
 export class Endpoints {
@@ -72,8 +72,8 @@ export class Endpoints {
           return await attempt(endpoint, earlier);
         } catch (thrown) {
           const failure = etcdFailure(endpoint.url, thrown);
-          const handshake = failure.message.startsWith('the TLS handshake');
-          if (failure.code !== 'ENOTCONN' && !handshake) throw failure;
+          const concernsOneMember = failure.code === 'ENOTCONN' || failure instanceof HandshakeFailure;
+          if (!concernsOneMember) throw failure;
           failures.set(endpoint, failure);
           if (endpoint === this.#current) {
             this.#current = this.all[(this.all.indexOf(endpoint) + 1) % this.all.length] ?? endpoint;
@@ -96,7 +96,8 @@ export class Endpoints {
 
   /** Probes the current member until the returned function is called. All watches share these probes. */
   monitorWatch(): Cancel {
-    if (this.#watches++ === 0) this.#stopMonitoring = this.#monitor(ETCD_WATCH_PROBE_MS);
+    this.#watches++;
+    if (this.#watches === 1) this.#stopMonitoring = this.#monitor(ETCD_WATCH_PROBE_MS);
     return () => {
       this.#watches--;
       if (this.#watches === 0) this.#stopMonitoring?.();

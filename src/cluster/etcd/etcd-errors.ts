@@ -16,6 +16,10 @@ export class EtcdFailure extends ClusterError {
   unsent = false;
 }
 
+/** One side has refused the other's certificate. Another member may still accept the connection. */
+export class HandshakeFailure extends EtcdFailure {}
+
+// gRPC's status codes are too coarse for these cases, so this file alone reads etcd's words.
 const EXPIRED_TOKEN = /invalid auth token|revision of auth store is old|revision in header is old/;
 const REFUSED_USER = /authentication failed|permission denied|user name is empty/;
 const REFUSED_CERTIFICATE = /certificate|unknown ca\b|altnames/i;
@@ -25,8 +29,17 @@ export function isExpiredToken(failure: EtcdFailure): boolean {
   return EXPIRED_TOKEN.test(failure.reason);
 }
 
+/** etcd wants a user, and the request had no token. */
+export function isMissingToken(failure: EtcdFailure): boolean {
+  return failure.reason.includes('user name is empty');
+}
+
+export function isAuthenticationOff(failure: EtcdFailure): boolean {
+  return failure.reason.includes('authentication is not enabled');
+}
+
 export function refusedCertificate(url: string, reason: string): EtcdFailure {
-  return new EtcdFailure('EACCES', `the TLS handshake with etcd at ${url} failed: ${reason}`, {
+  return new HandshakeFailure('EACCES', `the TLS handshake with etcd at ${url} failed: ${reason}`, {
     summary: 'a certificate for the connection to etcd is not valid',
     hint: 'Check the files of --etcd-ca, --etcd-cert and --etcd-key. A running node notices when they change.',
   });

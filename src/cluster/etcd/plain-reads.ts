@@ -27,7 +27,8 @@ export async function readPlainly(
   conditions: readonly Condition[],
   reads: readonly Read[],
 ): Promise<Outcome> {
-  const [first = { get: '' }, ...rest] = [...conditions.map(({ key }): Read => ({ get: key })), ...reads];
+  const allReads = [...conditions.map(({ key }): Read => ({ get: key })), ...reads];
+  const [first = { get: '' }, ...rest] = allReads;
   const { revision, values } = await range(first, 0);
   const all = [values, ...(await Promise.all(rest.map(async (read) => (await range(read, revision)).values)))];
   const succeeded = conditions.every((condition, at) => holds(condition, all[at]?.[0]));

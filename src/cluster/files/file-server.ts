@@ -90,7 +90,9 @@ class Connection {
       if (this.socket.writableLength > FILE_MESSAGE_BYTES_MAX) await written;
       const { call, payload } = await messages.read();
       const given = v.safeParse(callSchema, deserialize(payload));
-      if (!given.success || this.socket.destroyed || ++this.#inFlight > FILE_CALLS_MAX + 1) return;
+      if (!given.success || this.socket.destroyed) return;
+      this.#inFlight++;
+      if (this.#inFlight > FILE_CALLS_MAX + 1) return;
       const answered = this.#answer(...given.output).then((answer) => {
         this.#inFlight--;
         written = messages.write({ call, payload: serialize(answer) });

@@ -264,10 +264,9 @@ export class Checkpointer {
       if (attempts.failure === undefined && !this.#stopping.signal.aborted) {
         log('warn', `${what} failed: ${error.message}`);
       }
-      Object.assign(attempts, {
-        failure: error,
-        notBeforeMs: clock.monotonicMs() + backoffMs(CHECKPOINT_BACKOFF, ++attempts.failures),
-      });
+      attempts.failures++;
+      attempts.failure = error;
+      attempts.notBeforeMs = clock.monotonicMs() + backoffMs(CHECKPOINT_BACKOFF, attempts.failures);
       throw error;
     }
   }

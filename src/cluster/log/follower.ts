@@ -62,7 +62,8 @@ export class Follower {
     const { openReplica, log, partition } = this.#options;
     for (let failures = 0; !this.#stopped;) {
       try {
-        const replica = (this.#replica ??= await openReplica());
+        this.#replica ??= await openReplica();
+        const replica = this.#replica;
         await this.#follow({
           ...this.#options,
           replica,

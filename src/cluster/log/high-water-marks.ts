@@ -188,11 +188,15 @@ export class HighWaterMarks {
     const { connect, poolId } = this.#options;
     const point = must(this.#log, 'the log has begun').durablePoint();
     const key = markKey(poolId, point);
-    const client = (store.client ??= await connect(address));
+    store.client ??= await connect(address);
+    const { client } = store;
     try {
       await client.create(key, [MARK_CONTENT]);
       store.position = point.position;
-      if (keys.length >= MARKS_KEPT_MAX) await client.delete(keys.splice(0)).catch(ignoreFailure);
+      if (keys.length >= MARKS_KEPT_MAX) {
+        const outdated = keys.splice(0);
+        await client.delete(outdated).catch(ignoreFailure);
+      }
       keys.push(key);
     } finally {
       if (this.#closed) disconnect(store);

@@ -87,7 +87,8 @@ async function applyRun(options: RestoreOptions, run: Run, reached: Reached | un
   for await (const rows of readRun(options, run)) {
     if (position === 0) await begin();
     for (let room = replica.room(); room !== undefined; room = replica.room()) await room;
-    replica.apply({ kind: 'data', point: { position: ++position, epoch: 0, chain }, payload: payloadOf(rows) });
+    position++;
+    replica.apply({ kind: 'data', point: { position, epoch: 0, chain }, payload: payloadOf(rows) });
   }
   if (position === 0) await begin();
   await replica.resumeAt(logPoint(run.point));

@@ -170,7 +170,8 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
         return;
       } catch (thrown) {
         const { message } = asOperatingError(thrown);
-        if (failures++ === 0 && !isErrno(thrown, 'ESTALE')) {
+        failures++;
+        if (failures === 1 && !isErrno(thrown, 'ESTALE')) {
           log('warn', `the map of the buckets cannot be followed: ${message}`);
         }
         await new Promise<void>((resolve) => systemClock.after(MAP_RETRY_MS, resolve));

@@ -144,7 +144,8 @@ export class Caller<M extends Methods<M>> {
         answer = await exchange(messages, name, argument);
       } catch (thrown) {
         reason = asOperatingError(thrown).message;
-        if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX)) {
+        if (socket !== undefined) resends++;
+        if (socket !== undefined && (!repeatable || resends > CALL_RESENDS_MAX)) {
           throw unreachable(`the leader of partition ${partition} changed before it answered`, reason);
         }
       } finally {

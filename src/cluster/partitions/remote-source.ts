@@ -135,9 +135,14 @@ export function remoteSource(source: SourceMethods, copies: Semaphore): SourceSt
       };
       let close = (): void => undefined;
       if (data === undefined) {
-        await new Promise<void>(
-          (granted) => void copies.run(() => new Promise<void>((done) => granted(void (close = done)))),
-        );
+        await new Promise<void>((granted) => {
+          const holdUntilClosed = (): Promise<void> =>
+            new Promise((done) => {
+              close = done;
+              granted();
+            });
+          void copies.run(holdUntilClosed);
+        });
       }
       return {
         info,

@@ -46,9 +46,10 @@ export class Hold {
       if (hasLeader) throw unreachable(`the leader of partition ${partition} does not answer`, reason);
       throw unreachable(`partition ${partition} has no leader`, view.whyLeaderless(partition) ?? reason);
     }
+    this.#failures++;
     const ended = new AbortController();
     // Unlike a timer of `after`, a sleep keeps the process alive.
-    await Promise.race([view.changed(ended.signal), clock.sleep(backoffMs(BACKOFF, ++this.#failures))]);
+    await Promise.race([view.changed(ended.signal), clock.sleep(backoffMs(BACKOFF, this.#failures))]);
     ended.abort();
   }
 }

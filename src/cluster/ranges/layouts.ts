@@ -89,7 +89,8 @@ export class Layouts {
     const { splitBuckets, quotas } = dependencies.metadataStore;
     const { partition } = leadership;
     const { name } = read.layout;
-    const [newest = read, bucket] = [this.#newest.get(name), dependencies.objects.buckets.get(name)];
+    const newest = this.#newest.get(name) ?? read;
+    const bucket = dependencies.objects.buckets.get(name);
     const entry = newest.revision < read.revision ? read : newest;
     const { layout } = entry;
     const before = bucket && splitBuckets.layoutOf(bucket.directory);

@@ -60,7 +60,8 @@ export class DirectLink {
   /** Runs `send` if the worker asks for the body of an upload. */
   async upload(send: (worker: LeaderConnection) => Promise<void>): Promise<void> {
     const { body } = this;
-    if ((await body.read(1).catch(ignoreFailure)) === undefined || body.socket.destroyed) return;
+    const goAhead = await body.read(1).catch(ignoreFailure);
+    if (goAhead === undefined || body.socket.destroyed) return;
     await send(body);
     body.socket.end();
   }

@@ -127,7 +127,10 @@ export class Forwarding {
       const outcome = await this.#attempt(partition);
       if (typeof outcome !== 'string') return outcome;
       this.#release();
-      if ((this.#redirected ?? partition) !== partition && this.#redirections++ < REDIRECTIONS_MAX) continue;
+      if (this.#redirected !== undefined && this.#redirected !== partition) {
+        this.#redirections++;
+        if (this.#redirections <= REDIRECTIONS_MAX) continue;
+      }
       await hold.pause(partition, outcome).catch((error: unknown) => {
         if (error instanceof ClusterError) throw unavailable(error.summary, error);
         throw error;
@@ -258,7 +261,11 @@ export class Forwarding {
 
   /** Passes on a stream of events until the leader ends it. The client then connects again. */
   async *#endless(): AsyncGenerator<Uint8Array, void, undefined> {
-    for (let piece; (piece = await this.#connection?.read(Infinity).catch(ignoreFailure)) !== undefined;) yield piece;
+    for (;;) {
+      const piece = await this.#connection?.read(Infinity).catch(ignoreFailure);
+      if (piece === undefined) break;
+      yield piece;
+    }
   }
 
   /** If the leader fails in the middle of an object, the rest comes from the next one. */

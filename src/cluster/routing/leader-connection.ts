@@ -77,12 +77,13 @@ export class LeaderConnection {
   /** @throws OperatingError ECONNRESET, EPROTO */
   async readHead(): Promise<ResponseHead> {
     let data = await this.read(Infinity);
-    let end: number;
-    while ((end = data.indexOf(HEAD_END)) < 0) {
+    let end = data.indexOf(HEAD_END);
+    while (end < 0) {
       if (data.length > HEAD_BYTES_MAX) {
         throw new OperatingError('EPROTO', 'the leader has sent a response with too many headers');
       }
       data = Buffer.concat([data, await this.read(Infinity)]);
+      end = data.indexOf(HEAD_END);
     }
     this.#putBack(data.subarray(end + HEAD_END.length));
     return parseHead(data.toString('latin1', 0, end));

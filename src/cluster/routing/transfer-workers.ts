@@ -90,7 +90,8 @@ export class TransferWorkers implements Transfers {
       count(-1);
       throw error;
     }
-    const sockets = connectTransfer(this.options.socketOf(number), ++this.#lastId, skipBytes);
+    this.#lastId++;
+    const sockets = connectTransfer(this.options.socketOf(number), this.#lastId, skipBytes);
     sockets.control.on('close', () => count(-1));
     return sockets;
   }
@@ -122,7 +123,8 @@ export class TransferWorkers implements Transfers {
       child.socket.on('error', () => child.kill());
       channelOver(child.socket, clock).serve<NodeCalls>({ log, alive: () => void (checksLeft = SILENT_CHECKS_MAX) });
       const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
-        if (checksLeft-- === 0) child.kill();
+        if (checksLeft === 0) child.kill();
+        checksLeft--;
       });
       void child.exited.then((cause) => {
         stopWatching();

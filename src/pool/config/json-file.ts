@@ -123,7 +123,9 @@ class Scanner {
     this.#skip(OPEN_STRING);
     if (this.#text[this.#at] === '\\') this.#fail('a backslash must be written twice');
     if (this.#text[this.#at] !== '"') this.#expected('a closing double quote');
-    return this.#text.slice(start + 1, this.#at++);
+    const end = this.#at;
+    this.#at++;
+    return this.#text.slice(start + 1, end);
   }
 
   #skip(pattern: RegExp): boolean {

@@ -39,7 +39,8 @@ export async function adoptSharedPath(folders: Folders, pool: PoolIdentity, kind
 async function isMappedByOther(path: string): Promise<boolean> {
   for (const pid of await readdir('/proc').catch(orElse([]))) {
     if (!/^\d+$/.test(pid) || Number(pid) === process.pid) continue;
-    if ((await readFile(`/proc/${pid}/maps`, 'utf8').catch(orElse(''))).includes(` ${path}\n`)) return true;
+    const mappings = await readFile(`/proc/${pid}/maps`, 'utf8').catch(orElse(''));
+    if (mappings.includes(` ${path}\n`)) return true;
   }
   return false;
 }

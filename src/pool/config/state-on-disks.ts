@@ -57,9 +57,8 @@ export async function settleState(folders: Folders, name: string): Promise<Folde
   if (definition === undefined || present === undefined) return folders;
   const disks = isOnDisk(present) ? dataPlaces(definition.members).filter((disk) => !isStoreAddress(disk)) : [];
   for (const disk of disks.toSorted((a, b) => Number(b === dirname(present)) - Number(a === dirname(present)))) {
-    if ((await within(systemClock, STATE_PROBE_MS, claim(disk, definition.poolId).catch(orElse(false)))) !== true) {
-      continue;
-    }
+    const claimed = await within(systemClock, STATE_PROBE_MS, claim(disk, definition.poolId).catch(orElse(false)));
+    if (claimed !== true) continue;
     const stateFolder = join(disk, STATE_DIRECTORY);
     if (stateFolder !== present) {
       await changeDefinition(folders, name, (now) => ({ ...now, server: { ...now.server, stateFolder } })).catch(

@@ -171,7 +171,10 @@ export class CheckJob {
       },
       checkpoint: () => context.checkpoint(),
     };
-    this.#lists.found = this.#lists.steps = this.#lists.repaired = this.#lists.left = [];
+    this.#lists.found = [];
+    this.#lists.steps = [];
+    this.#lists.repaired = [];
+    this.#lists.left = [];
     this.#fetchedSteps = 0;
     const announce = async (steps: readonly FindingReport[]): Promise<void> => {
       for (const { code, message, repair: what } of steps) {

@@ -38,7 +38,10 @@ export class ConversionStarter {
 
   async round(isRetry: boolean): Promise<void> {
     const { classes, jobs, clock } = this;
-    if (isRetry) this.#wanted = this.#retriesAtOnce = true;
+    if (isRetry) {
+      this.#wanted = true;
+      this.#retriesAtOnce = true;
+    }
     if (jobs.isActive('convert')) return;
     const [last] = jobs.history('convert');
     if (last !== this.#seen) this.onEnded();
@@ -46,7 +49,8 @@ export class ConversionStarter {
     const ageSeconds = clock.now().seconds - (last?.finishedAt ?? 0);
     if (last?.outcome === 'cancelled' && ageSeconds < CONVERT_CANCELLED_SECONDS) return;
     if (last?.outcome === 'failed' ? !this.#retriesAtOnce && ageSeconds < CONVERT_RETRY_SECONDS : !this.#wanted) return;
-    this.#wanted = this.#retriesAtOnce = false;
+    this.#wanted = false;
+    this.#retriesAtOnce = false;
     if (await classes.hasWork()) await jobs.start('convert');
   }
 }

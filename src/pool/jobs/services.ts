@@ -485,7 +485,11 @@ export class Services {
       await jobs.start('heal');
       this.#countAtMs = nowMs + COUNT_INTERVAL_MS;
     }
-    if (requests === this.#healRequests) this.#healWanted = this.#countWanted = this.#doubtsWanted = false;
+    if (requests === this.#healRequests) {
+      this.#healWanted = false;
+      this.#countWanted = false;
+      this.#doubtsWanted = false;
+    }
   }
 
   #wantCount(): void {

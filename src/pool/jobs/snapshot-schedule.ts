@@ -114,7 +114,8 @@ export function expired<T extends Scheduled>(schedule: Schedule, snapshots: read
     // A period that the clock has entered twice counts once.
     const seen = new Set<number | undefined>();
     for (const [at, snapshot] of [...own.entries()].reverse()) {
-      if (seen.add(numbers[at]).size > schedule[period]) break;
+      seen.add(numbers[at]);
+      if (seen.size > schedule[period]) break;
       if (numbers[at - 1] !== numbers[at]) kept.add(snapshot);
     }
   }

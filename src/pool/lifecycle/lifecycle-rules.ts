@@ -43,10 +43,13 @@ export function changedConfiguration(
   if (merge !== true && remove === undefined) return given;
   const old = storedConfiguration(bucket);
   const rules = new Map([...(old?.Rules ?? []), ...(given?.Rules ?? [])].map((rule) => [rule.ID, rule]));
-  if (remove !== undefined && !rules.delete(remove)) {
-    throw new OperatingError('ENOENT', `the bucket has no rule "${remove}"`, {
-      hint: '"ostraka lifecycle show" lists the rules.',
-    });
+  if (remove !== undefined) {
+    const existed = rules.delete(remove);
+    if (!existed) {
+      throw new OperatingError('ENOENT', `the bucket has no rule "${remove}"`, {
+        hint: '"ostraka lifecycle show" lists the rules.',
+      });
+    }
   }
   return rules.size === 0 ? undefined : validConfiguration({ ...old, Rules: [...rules.values()] });
 }

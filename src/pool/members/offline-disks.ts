@@ -59,7 +59,8 @@ export class OfflineDisks {
 
   /** Records that a disk is online again. It never rejects: a stale row is harmless, and the next start deletes it. */
   async returned(disk: DiskNumber): Promise<void> {
-    if (!this.#offline.delete(disk)) return;
+    const wasOffline = this.#offline.delete(disk);
+    if (!wasOffline) return;
     try {
       await this.index.transact(async (tx) => {
         tx.delete(diskOutKey(disk));

@@ -69,7 +69,9 @@ export async function refuseFilesOfRoot(folders: Folders, { name, poolId, member
     ...local.map((path) => access(path, constants.W_OK).then(() => undefined, orElse(path))),
   ]);
   for (const path of denied) {
-    if (path === undefined || (await lstat(path).catch(ignoreFailure))?.uid !== 0) continue;
+    if (path === undefined) continue;
+    const found = await lstat(path).catch(ignoreFailure);
+    if (found?.uid !== 0) continue;
     const places = [...disks, folders.config, folders.state].map(shellWord).join(' ');
     throw new OperatingError('EACCES', `files of pool "${name}" belong to root, and this user may not open them`, {
       path,

@@ -18,7 +18,8 @@ export async function launchWorker(
   pool: string,
   descriptors: readonly number[],
 ): Promise<LaunchedWorker> {
-  const [file = '', ...args] = [...daemonCommand(`${kind}-worker-main.js`), pool];
+  const commandLine = [...daemonCommand(`${kind}-worker-main.js`), pool];
+  const [file = '', ...args] = commandLine;
   const child = spawn(file, args, {
     stdio: ['ignore', 'ignore', 'inherit', 'pipe', ...descriptors],
     cwd: '/',

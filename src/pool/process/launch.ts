@@ -250,10 +250,16 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   // threads. It needs privilege, and is skipped without it.
   nativeIo().setIoFlusher();
   const lasting = mountpoint !== undefined || options.work === SERVE;
-  const [program = '', ...words] = [...(lasting ? keeperCommand() : daemonCommand()), ...daemonArguments(options)];
+  const starter = lasting ? keeperCommand() : daemonCommand();
+  const commandLine = [...starter, ...daemonArguments(options)];
+  const [program = '', ...words] = commandLine;
   const key = options.keys && createKeyDescriptor(options.keys);
   const stdio: StdioOptions = ['ignore', output, output, 'ipc'];
-  const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(stdio.push(key) - 1) };
+  const passed: NodeJS.ProcessEnv = {};
+  if (key !== undefined) {
+    passed[KEY_DESCRIPTOR] = String(stdio.length);
+    stdio.push(key);
+  }
   const child = spawn(program, words, {
     // In its own session the daemon does not receive Ctrl-C. The command does, and asks the daemon to stop.
     detached: true,

@@ -144,6 +144,8 @@ function jsonLog(pool: string, path: string | undefined): Log {
   let lines = 0;
   return (level, message, detail = {}) => {
     logger[level](detail, message);
-    if (path !== undefined && lines++ % LINES_PER_SIZE_CHECK === 0) rotateIfLarge(path);
+    const isCheckDue = lines % LINES_PER_SIZE_CHECK === 0;
+    lines++;
+    if (path !== undefined && isCheckDue) rotateIfLarge(path);
   };
 }

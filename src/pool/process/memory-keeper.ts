@@ -100,8 +100,12 @@ function restWhenQuiet(clock: Clock, memory: ProcessMemory): Cancel {
     const now = memory.cpuMs();
     const busy = now - cpuMs > QUIET_CPU_MS;
     cpuMs = now;
-    if (busy) quietMs = done = 0;
-    else quietMs += QUIET_POLL_MS;
+    if (busy) {
+      quietMs = 0;
+      done = 0;
+    } else {
+      quietMs += QUIET_POLL_MS;
+    }
     const next = REST[done];
     if (next === undefined || quietMs < next.afterMs) return;
     if (done === 0) {

@@ -78,7 +78,10 @@ export class PoolSecrets implements StoredSecrets {
       what: 'the protection of secrets',
       effect: 'writes',
       everyMs: SECRETS_POLL_MS,
-      step: () => this.#round(rounds++ === 0),
+      step: () => {
+        rounds++;
+        return this.#round(rounds === 1);
+      },
       undone: () => this.shares.failure,
     });
     this.#task = task;

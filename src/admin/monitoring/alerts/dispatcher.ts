@@ -48,7 +48,8 @@ export function deliveryReport(state: EventState, receiver: Receiver): DeliveryR
 
 /** Records the outcome of a test. While events wait for the receiver, their deliveries say whether it fails. */
 export function recordTest(state: EventState, receiver: Receiver, error: string | null, nowSeconds: number): void {
-  const delivery = (state.deliveries[keyOf(receiver)] = deliveryOf(state, receiver));
+  const delivery = deliveryOf(state, receiver);
+  state.deliveries[keyOf(receiver)] = delivery;
   if (error === null) delivery.deliveredAt = nowSeconds;
   if (pendingFor(state, receiver).length === 0) Object.assign(delivery, { failures: error === null ? 0 : 1, error });
 }

@@ -74,7 +74,8 @@ export class FileWriter {
       });
     }
     for (;;) {
-      const handle = await openToAppend(filePath(folder, kind, file++), APPEND);
+      const handle = await openToAppend(filePath(folder, kind, file), APPEND);
+      file++;
       try {
         const wasEmpty = await this.#fill(handle, fileBytes);
         if (sync) await handle.datasync();

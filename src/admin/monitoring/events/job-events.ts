@@ -94,7 +94,8 @@ export function recordJobs(state: EventState, now: number, status: StatusReport)
     const { started_at: startedAt, finished_at: finishedAt } = job;
     if (startedAt === null) continue;
     // The runs from before the history began are no news.
-    const seen = (state.jobs[job.kind] ??= { startedAt: state.since - 1, finishedAt: state.since - 1 });
+    const seen = state.jobs[job.kind] ?? { startedAt: state.since - 1, finishedAt: state.since - 1 };
+    state.jobs[job.kind] = seen;
     if (startedAt > seen.startedAt && !isRoutine(job, status)) {
       addEvent(state, now, { kind: 'job-started', severity: 'info', message: `${titleOf(job)} started.` });
     }

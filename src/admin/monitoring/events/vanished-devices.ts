@@ -19,7 +19,9 @@ export async function presentDevices(names: readonly string[], sysfs = '/sys'): 
     const size = await read('size').catch((thrown: unknown) =>
       isErrno(asOperatingError(thrown), 'ENOENT') ? '0' : 'unknown',
     );
-    if (size.trim() !== '0' && !/offline|dead/.test(await read('device/state').catch(orElse('')))) present.push(name);
+    if (size.trim() === '0') continue;
+    const state = await read('device/state').catch(orElse(''));
+    if (!/offline|dead/.test(state)) present.push(name);
   }
   return present;
 }
