@@ -180,7 +180,8 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
       const { sample, loop } = must(found.get(name), 'made above');
       const burden = await begin(pool, turn);
       loop.add(await frontEnd(pool), -1);
-      const [startMs, startBytes = 0] = [performance.now(), await burden.writtenBytes?.()];
+      const startMs = performance.now();
+      const startBytes = (await burden.writtenBytes?.()) ?? 0;
       await load(pool, sample, `turn-${name}-${turn}`, TURN_MS, burden.goesOn);
       if (burden.writtenBytes) {
         writeRates.push(((await burden.writtenBytes()) - startBytes) / (performance.now() - startMs) / 1000);

@@ -125,7 +125,8 @@ export async function measurePacedJobs(t: Teardown, mebibytes: number, program?:
   let drained = 0;
   for (const kind of ['scrub', 'drain']) {
     for (const users of [NOBODY, LIGHT, HEAVY]) {
-      const command = kind === 'scrub' ? ['scrub', pool.name] : ['disk', 'drain', pool.name, String(++drained)];
+      if (kind !== 'scrub') drained++;
+      const command = kind === 'scrub' ? ['scrub', pool.name] : ['disk', 'drain', pool.name, String(drained)];
       const whole = async (): Promise<number> => {
         const { seconds, disks: counts } = await watched(
           disks,

@@ -17,5 +17,7 @@ let beganMs: number | undefined;
 FuseFrontEnd.prototype.deliver = function (count: number): void {
   deliver.call(this, count);
   beganMs ??= performance.now();
-  if (performance.now() - beganMs > FIRST_MS && --left === 0) throw new Error('a bug of the test');
+  if (performance.now() - beganMs <= FIRST_MS) return;
+  left--;
+  if (left === 0) throw new Error('a bug of the test');
 };

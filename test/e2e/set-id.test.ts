@@ -38,7 +38,8 @@ t.test('stat shows the new mode at once', { skip: process.geteuid?.() !== 0 && '
   // stat(1) asks for the mode alone, which the kernel answers from its cache even when it knows that the size has
   // changed.
   const modeAfter = async (command: string, uid: number, mode: number, gid: number): Promise<string> => {
-    const path = pool.at(`file-${files++}`);
+    const path = pool.at(`file-${files}`);
+    files++;
     await writeFile(path, Buffer.alloc(192 * 1024, 'X'));
     await chown(path, 0, gid);
     await chmod(path, mode);

@@ -64,7 +64,8 @@ export class Place {
     for (const key of ['file', 'other', 'folder/file']) await place.put(key);
     await place.put('folder/', Buffer.alloc(0));
     await namespace.mkdir(directory, 'empty', 0o755, root);
-    [place.file, place.other] = [await place.ino('file'), await place.ino('other')];
+    place.file = await place.ino('file');
+    place.other = await place.ino('other');
     return place;
   }
 

@@ -15,7 +15,8 @@ export async function cannotRun(): Promise<string | false> {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) {
     return 'the suite acts as three users and mounts: it needs root on Linux';
   }
-  if ((await stat('/dev/fuse').catch(() => undefined)) === undefined) return 'there is no /dev/fuse';
+  const device = await stat('/dev/fuse').catch(() => undefined);
+  if (device === undefined) return 'there is no /dev/fuse';
   return false;
 }
 

@@ -252,7 +252,8 @@ async function removeAllGroups(): Promise<void> {
 
 /** Removes control groups, innermost first. */
 async function removeGroups(path: string): Promise<void> {
-  if (!(await stat(path).catch(() => undefined))?.isDirectory()) return;
+  const found = await stat(path).catch(() => undefined);
+  if (!found?.isDirectory()) return;
   for (const entry of await readdir(path, { withFileTypes: true })) {
     if (entry.isDirectory()) await removeGroups(join(path, entry.name));
   }

@@ -266,7 +266,8 @@ export class TestPool {
   private async starting(): Promise<number[]> {
     const found: number[] = [];
     for (const pid of await pidsOf([this.root])) {
-      if (/daemon\/main\.js|^ostraka /.test(await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => ''))) {
+      const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+      if (/daemon\/main\.js|^ostraka /.test(commandLine)) {
         found.push(pid);
       }
     }

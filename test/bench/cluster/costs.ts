@@ -36,7 +36,8 @@ async function familyMs(pid: unknown): Promise<number> {
 async function put(client: BenchClient, bytes: number, count: number): Promise<void> {
   let number = 0;
   const writer = async (): Promise<void> => {
-    while (number++ < count) {
+    while (number < count) {
+      number++;
       await client.put('photos', { key: `folder-${number % 100}/${randomUUID()}.jpg`, number, bytes });
     }
   };

@@ -49,7 +49,8 @@ const cpuMs = (): number => (process.cpuUsage().user + process.cpuUsage().system
 async function put(pool: Pool, count: number): Promise<void> {
   let left = count;
   const writer = async (): Promise<void> => {
-    while (left-- > 0) {
+    while (left > 0) {
+      left--;
       await putObject(pool, `folder-${randomInt(FOLDERS)}/${randomUUID()}.jpg`, randomBytes(OBJECT_BYTES));
       await pool.index.durable();
     }
@@ -147,7 +148,11 @@ async function measure(t: Teardown, objects: number, folder: string): Promise<Fi
   for (const kind of ['failover', 'reboot']) {
     const starts: Start[] = [];
     while (starts.length < ROUNDS) {
-      [pool, starts[starts.length]] = await takeOver(partition, pool, turn++ % 2 ? 'a' : 'b', kind === 'reboot');
+      const node = turn % 2 === 1 ? 'a' : 'b';
+      turn++;
+      const [successor, start] = await takeOver(partition, pool, node, kind === 'reboot');
+      pool = successor;
+      starts.push(start);
     }
     figures[`${kind}, ms`] = median(starts.map(({ ms }) => ms)) ?? 0;
     if (kind === 'reboot') figures['reboot, KiB read'] = median(starts.map((start) => start.readKib)) ?? 0;

@@ -100,7 +100,8 @@ try {
   for (const host of HOSTS) await machines.destroy(host);
   const ostraka = await measure(machines, await startOstraka(machines));
   const rows = ['PUT, ms per MiB', 'GET, ms per MiB', 'idle, ms per second'].map((name, at) => {
-    const [ours = 0, theirs = 0] = [ostraka[at], minio[at]];
+    const ours = ostraka[at] ?? 0;
+    const theirs = minio[at] ?? 0;
     return [name, ours.toFixed(1), theirs.toFixed(1), (ours / theirs).toFixed(2)];
   });
   process.stdout.write(

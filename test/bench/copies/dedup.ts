@@ -45,10 +45,11 @@ function scenesOf(root: string, client: string): Record<string, Scene> {
     measure(client, [], LIMIT_SECONDS, words.map(String));
   const writeLarge = (folder: string): Promise<unknown> => call('write', join(folder, 'large'), largeMiB);
   let tree: ReturnType<typeof makeTree> | undefined;
-  const writeTree = async (folder: string): Promise<unknown> =>
-    run('cp', ['-a', (await (tree ??= makeTree(root, TREE_FILES))).folder, process.execPath, folder], {
-      limitMs: LIMIT_SECONDS * 1000,
-    });
+  const writeTree = async (folder: string): Promise<unknown> => {
+    tree ??= makeTree(root, TREE_FILES);
+    const original = await tree;
+    return run('cp', ['-a', original.folder, process.execPath, folder], { limitMs: LIMIT_SECONDS * 1000 });
+  };
   return {
     distinct: { title: `a file of ${largeMiB} MiB`, copies: 1, writeCopy: writeLarge },
     large: { title: 'two copies of that file', copies: 2, writeCopy: writeLarge },

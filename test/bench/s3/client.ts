@@ -63,7 +63,8 @@ export class BenchClient {
     await this.#send('GET', `/${bucket}/${sample.key}`, '', undefined, (chunk) => {
       let at = 0;
       for (const piece of content(sample, seen.bytes, seen.bytes + chunk.length)) {
-        seen.same &&= piece.equals(chunk.subarray(at, (at += piece.length)));
+        seen.same &&= piece.equals(chunk.subarray(at, at + piece.length));
+        at += piece.length;
       }
       seen.bytes += chunk.length;
     });

@@ -86,7 +86,8 @@ export class Connection {
     for (let at = 0; at < data.length;) {
       const { answer, request, bodyBytes } = exchange;
       if (answer !== undefined && bodyBytes > 0) {
-        const piece = data.subarray(at, (at += bodyBytes));
+        const piece = data.subarray(at, at + bodyBytes);
+        at += bodyBytes;
         exchange.bodyBytes -= piece.length;
         if (request.onData !== undefined && answer.status < 300) request.onData(piece);
         else answer.text += piece.toString('latin1');

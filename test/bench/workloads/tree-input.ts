@@ -37,7 +37,9 @@ export async function makeTree(folder: string, filesMax: number): Promise<Tree> 
   const random = seededRandom(1);
   for (let i = paths.length - 1; i > 0; i--) {
     const j = random.below(i + 1);
-    [paths[i], paths[j]] = [paths[j] ?? '', paths[i] ?? ''];
+    const displaced = paths[i] ?? '';
+    paths[i] = paths[j] ?? '';
+    paths[j] = displaced;
   }
   const root = join(folder, 'tree');
   let bytes = 0;

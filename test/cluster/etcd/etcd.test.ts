@@ -20,7 +20,8 @@ const value = Buffer.from('value');
 async function firstChanges(kv: KeyValueStore, from: number, count: number): Promise<KeyChange[]> {
   const seen: KeyChange[] = [];
   for await (const changes of kv.watch('a/', 'a0', from, new AbortController().signal)) {
-    if (seen.push(...changes) >= count) break;
+    seen.push(...changes);
+    if (seen.length >= count) break;
   }
   return seen;
 }

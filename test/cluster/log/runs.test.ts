@@ -40,12 +40,17 @@ const span = (from: number | undefined, to: number): Omit<RunContent, 'pages'> =
 });
 
 let serial = 0;
+function nextRunName(): string {
+  serial++;
+  return runName(1, serial);
+}
+
 const stored = (content: RunContent): Promise<Run> =>
   writeRun({
     ...access,
     membership,
     content,
-    name: runName(1, ++serial),
+    name: nextRunName(),
     stores: [store.address],
     failed: () => undefined,
   });
@@ -61,7 +66,7 @@ function write(from: number | undefined, to: number, rows: Rows): Promise<Run> {
 const described = (from: number | undefined, to: number, more: Partial<Run> = {}): Run => ({
   ...span(from, to),
   poolId,
-  name: runName(1, ++serial),
+  name: nextRunName(),
   parts: 1,
   bytes: 0,
   rows: 1,
@@ -124,7 +129,11 @@ t.test('a replica reads only the increments that it lacks, and completes one tha
   await t.rejects(restored(runs, replica), { code: 'EIO' });
   t.equal(replica.point?.position, 25, 'a run that cannot be read leaves the replica as it was');
   let reads = 0;
-  store.fault = ({ key }) => (key.endsWith('/000001') && ++reads > 1 ? 'EIO' : undefined);
+  store.fault = ({ key }) => {
+    if (!key.endsWith('/000001')) return undefined;
+    reads++;
+    return reads > 1 ? 'EIO' : undefined;
+  };
   await t.rejects(restored(runs, replica), { code: 'EIO' });
   t.same([replica.point?.epoch, replica.get(Buffer.from('b'))], [0, undefined], 'no log continues the mixture');
   store.fault = () => undefined;
@@ -164,7 +173,8 @@ t.test('a day of increments leaves few runs, and writes a row once for each leve
   for (let position = 1; position <= count; position++) {
     runs.push(described(position, position + 1));
     for (const { runs: inputs, level } of dueMerges(runs, 2 * position)) {
-      const [from = 0, to = 0] = [inputs[0]?.from?.position, inputs.at(-1)?.point.position];
+      const from = inputs[0]?.from?.position ?? 0;
+      const to = inputs.at(-1)?.point.position ?? 0;
       runs = withRun(runs, described(from, to, { level, rows: to - from }));
       written += to - from;
     }

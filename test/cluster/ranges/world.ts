@@ -135,7 +135,8 @@ export class World {
       if (position <= pool.log.durablePosition) return;
       await clock.sleep(1 + this.#random.below(8));
       if (partition.epoch !== epoch) refuse('ESTALE', 'the leader was replaced');
-      entries.push(...pool.log.entries.splice(0));
+      const appended = pool.log.entries.splice(0);
+      entries.push(...appended);
       pool.log.flush();
     };
     return pool;
@@ -211,7 +212,8 @@ export class World {
 
   /** Without a value it reads the key. Returns false if there was no answer. */
   async #use(key: string, value?: string | null): Promise<boolean> {
-    const [history = [], startMs] = [this.#histories.get(key), this.#time.count];
+    const history = this.#histories.get(key) ?? [];
+    const startMs = this.#time.count;
     this.#histories.set(key, history);
     const action = await this.#request(async (rig): Promise<Action> => {
       if (value !== undefined) {
@@ -251,7 +253,11 @@ export class World {
     const dice = this.#random.below(10);
     const key = this.#pick(SHARED);
     if (dice === 0) return this.#list();
-    return this.#use(key, dice < 6 ? undefined : dice === 6 ? null : `v${this.#values++}`);
+    if (dice < 6) return this.#use(key, undefined);
+    if (dice === 6) return this.#use(key, null);
+    const value = `v${this.#values}`;
+    this.#values++;
+    return this.#use(key, value);
   }
 
   async #operator(): Promise<void> {

@@ -139,7 +139,12 @@ test('no response reveals what is not durable, or what a deposed leader holds', 
   let waiting = 0;
   let makeDurable = (): void => undefined;
   const durable = new Promise<void>((resolve) => (makeDurable = resolve));
-  Object.defineProperty(rig.partition(0), 'durable', { get: () => (waiting++, durable) });
+  Object.defineProperty(rig.partition(0), 'durable', {
+    get: () => {
+      waiting++;
+      return durable;
+    },
+  });
   const reads = ['a', 'absent'].map((Key) => codeOf(get(follower, Key)).finally(() => answered++));
   await until(() => waiting + answered >= 2);
   await rig.clock.sleep(30);

@@ -40,7 +40,8 @@ t.test('transfer workers', async (t) => {
     for (; logged.length === 0; await systemClock.sleep(5)) {
       if (signal === 'SIGSTOP') await clock.advance(SILENCE_CHECK_MS);
     }
-    t.match(logged.pop(), cause);
+    const lastLine = logged.pop();
+    t.match(lastLine, cause);
     await t.rejects(channel.call('download', nothing), { code: 'ECONNRESET' });
     body.destroy();
     t.notOk(workers.offers(0));

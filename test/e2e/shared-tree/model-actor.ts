@@ -98,7 +98,8 @@ export class ModelActor {
   }
 
   #deleted(key: string): void {
-    if (!this.#files.delete(key)) return;
+    const existed = this.#files.delete(key);
+    if (!existed) return;
     for (const path of ancestorsOf(key)) {
       if (this.#directories.get(path) === true && this.#children(path).length === 0) this.#directories.delete(path);
     }
@@ -220,11 +221,15 @@ export class ModelActor {
         return old.subarray(0, old.length >> 1);
       }),
       unlink: async (key) => {
-        await (files.delete(key) ? unlink(bucket.at(key)) : assert.rejects(unlink(bucket.at(key)), { code: 'ENOENT' }));
+        const existed = files.delete(key);
+        if (existed) await unlink(bucket.at(key));
+        else await assert.rejects(unlink(bucket.at(key)), { code: 'ENOENT' });
       },
       rmdir: async (key) => {
         const path = dirname(key);
-        if (this.#children(path).length === 0 && this.#directories.delete(path)) await rmdir(bucket.at(path));
+        if (this.#children(path).length > 0) return;
+        const existed = this.#directories.delete(path);
+        if (existed) await rmdir(bucket.at(path));
       },
       rename: async (key, other) => {
         const file = files.get(key);

@@ -55,7 +55,8 @@ export class TestServer {
   spawn(words: readonly string[] = this.place.disks, env: NodeJS.ProcessEnv = {}): void {
     const child = spawn(process.execPath, [mainProgram, 'server', ...words], { env: { ...this.env, ...env } });
     this.#child = child;
-    this.stdout = this.stderr = '';
+    this.stdout = '';
+    this.stderr = '';
     child.stdout.setEncoding('utf8').on('data', (text: string) => (this.stdout += text));
     child.stderr.setEncoding('utf8').on('data', (text: string) => (this.stderr += text));
   }

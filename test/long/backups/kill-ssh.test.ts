@@ -131,7 +131,8 @@ void t.test('a backup over ssh survives kill -9', { skip }, async (t) => {
     await t.test(`${name}, while the receiver publishes`, async (t) => {
       let isHit = false;
       for (let attempt = 0; !isHit && attempt < ATTEMPTS_MAX; attempt++) {
-        await writeMany(source.at('many'), FILES, String(++state));
+        state++;
+        await writeMany(source.at('many'), FILES, String(state));
         const running = pair.attempt();
         isHit = await reaches(running, () => isApplying(other), 5);
         if (isHit) await strike();

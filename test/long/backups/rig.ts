@@ -70,7 +70,8 @@ export async function snapshotsOf(pool: TestPool): Promise<string[]> {
 export async function processesOf(folders: readonly string[], pattern: RegExp): Promise<number[]> {
   const found: number[] = [];
   for (const pid of await pidsOf(folders)) {
-    if (pattern.test((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).replaceAll('\0', ' '))) {
+    const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    if (pattern.test(commandLine.replaceAll('\0', ' '))) {
       found.push(pid);
     }
   }

@@ -129,7 +129,8 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
 
   await t.test('a mount returns after its process is killed, and outlives its node', async (t) => {
     for (const pid of await pidsOf([b.folder])) {
-      if ((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).startsWith('ostraka mount')) {
+      const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+      if (commandLine.startsWith('ostraka mount')) {
         kill(pid, 'SIGKILL');
       }
     }

@@ -36,7 +36,8 @@ t.test('idle disks', { skip }, async (t) => {
     await sleep(ROUND_MS);
     const now = (await Promise.all(pool.loops.map(requests))).join(' ');
     t.comment(now);
-    [last, quiet] = [now, now === last ? quiet + 1 : 0];
+    quiet = now === last ? quiet + 1 : 0;
+    last = now;
   }
   t.equal(quiet, QUIET_ROUNDS, 'probes, status and df neither read nor write');
   t.equal(await readFile(pool.at('file')).then((read) => read.equals(data)), true);

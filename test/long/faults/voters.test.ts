@@ -87,7 +87,9 @@ t.test('three of five: read-only, and says what to do', async (t) => {
   await pool.mount();
   await writeFile(pool.at('yes'), 'yes');
   t.equal(await readFile(pool.at('yes'), 'utf8'), 'yes', 'with the voters back it can be written');
-  t.same(differences(want, await digests(pool.mountpoint).then((all) => (all.delete('yes'), all))), []);
+  const present = await digests(pool.mountpoint);
+  present.delete('yes');
+  t.same(differences(want, present), []);
   await pool.unmount();
 });
 

@@ -101,8 +101,9 @@ void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 1_500
     const kind = random.below(10);
     if (kind < 2) return () => new s3.DeleteObjectCommand({ Bucket, Key });
     const Body = Buffer.from(random.bytes(Key.endsWith('/') ? 0 : pick([0, 100, 70_000, 1_500_000])));
+    serial++;
     const more = {
-      Metadata: { serial: String(++serial) },
+      Metadata: { serial: String(serial) },
       ...(kind === 2 && Body.length > 0 && { StorageClass: 'PACKED' as never }),
     };
     return () => new s3.PutObjectCommand({ Bucket, Key, Body, ...more });

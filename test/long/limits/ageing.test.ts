@@ -65,7 +65,11 @@ t.test('a pool that is nearly full and never idle', async (t) => {
         return rows;
       },
       killDisk: (disk) => pool.pullDisk(disk),
-      rotSectors: (disk) => rotSectors(must(pool.disks[disk], 'the pool has the disk'), rounds++),
+      rotSectors: (disk) => {
+        const round = rounds;
+        rounds++;
+        return rotSectors(must(pool.disks[disk], 'the pool has the disk'), round);
+      },
       repaired: () => until('the pool has repaired itself', isRepaired, 600_000, 2000),
       pause: () => Promise.resolve(),
     },

@@ -56,12 +56,17 @@ t.test('file data filled the disks', async (t) => {
   await run('setfattr', ['-n', 'user.a', '-v', 'a', pool.at('kept')]);
   const logger = await open(pool.at('by-path'), 'a');
   let fills = 0;
+  const nextFillPath = (): string => {
+    const path = pool.at(`fill${fills}`);
+    fills++;
+    return path;
+  };
   /** Each step frees space, so the pool is filled again before the next one. */
   const fill = async (): Promise<void> => {
     for (const bytes of [4 * MiB, 256 * 1024, 40_000]) {
-      await untilFull(() => writeFile(pool.at(`fill${fills++}`), Buffer.alloc(bytes, 'fill'), { flush: true }));
+      await untilFull(() => writeFile(nextFillPath(), Buffer.alloc(bytes, 'fill'), { flush: true }));
     }
-    await untilFull(() => writeFile(pool.at(`fill${fills++}`), Buffer.alloc(3000, 'fill')));
+    await untilFull(() => writeFile(nextFillPath(), Buffer.alloc(3000, 'fill')));
   };
   await fill();
   t.not((await sh('echo more >>"$1"', pool.at('kept'))).code, 0, 'a shell learns that its output was refused');

@@ -98,7 +98,8 @@ let isMinio = false;
 
 const server = createServer({ maxHeaderSize: 2 ** 20 }, (request, response) => {
   const [path = '', text] = (request.url ?? '').split('?');
-  const [query, name = ''] = [new URLSearchParams(text), path.split('/')[1]];
+  const query = new URLSearchParams(text);
+  const name = path.split('/')[1] ?? '';
   const { entry, headers, documents, answer } = QUIRKS[name] ?? {};
   const all: Record<string, string> = {
     versioning: xml('VersioningConfiguration', xml('Status', 'Enabled')),

@@ -134,7 +134,11 @@ await t.test(
     t.match(await run('hard'), { code: 1, buckets: { hard: { error: /user "admin"/ } } });
     await command('quota set --user admin --bytes 1G');
     let cuts = 4;
-    proxy.fault = ({ url = '' }) => (url.includes('versions=') && cuts-- > 0 ? 'cut' : undefined);
+    proxy.fault = ({ url = '' }) => {
+      if (!url.includes('versions=')) return undefined;
+      cuts--;
+      return cuts >= 0 ? 'cut' : undefined;
+    };
     t.match(await run('hard'), { code: 0 });
     const expected = await historiesOf(old.client, 'hard');
     t.strictSame(await historiesOf(fresh.client, 'hard'), expected);
@@ -161,7 +165,10 @@ await t.test(
     while (count < 100 && (await put(small, 'ballast', String(count), ballast).then(Boolean, () => false))) count++;
     const again = () => migrate(small.pool, old.endpoint, old.credentials, '--bucket', 'large');
     t.match(await again(), { code: 1, copied: 0, buckets: { large: { error: /space|full/ } } });
-    while (count-- > 0) await small.client.send(new s3.DeleteObjectCommand({ Bucket: 'ballast', Key: String(count) }));
+    while (count > 0) {
+      count--;
+      await small.client.send(new s3.DeleteObjectCommand({ Bucket: 'ballast', Key: String(count) }));
+    }
     t.match(await again(), { code: 0, copied: 1 });
   },
 );

@@ -241,7 +241,11 @@ async function startUntil(
 ): Promise<ReturnType<typeof spawn>> {
   const { pool } = move.target;
   let left = count;
-  proxy.fault = ({ method, url = '' }) => (method === 'GET' && pattern.test(url) && --left === 0 ? 'hold' : undefined);
+  proxy.fault = ({ method, url = '' }) => {
+    if (method !== 'GET' || !pattern.test(url)) return undefined;
+    left--;
+    return left === 0 ? 'hold' : undefined;
+  };
   const env = { ...keysIn(pool, move.minio.credentials), NODE_OPTIONS: '' };
   const command = spawn(process.execPath, [mainProgram, 'migrate', pool.name, '--from', proxy.endpoint, '--watch'], {
     env,

@@ -34,7 +34,10 @@ async function rot(disk: string, nth: number): Promise<number> {
     const bytes = await readFile(path);
     const file = await open(path, 'r+');
     for (let at = 4096; at + 8192 <= bytes.length; at += 4096) {
-      if (bytes.toString('latin1', at, at + 8) !== 'OSTKSHRD' || records++ % nth !== 0) continue;
+      if (bytes.toString('latin1', at, at + 8) !== 'OSTKSHRD') continue;
+      const isChosen = records % nth === 0;
+      records++;
+      if (!isChosen) continue;
       await file.write(Buffer.of((bytes[at + 4195] ?? 0) ^ 0x10), 0, 1, at + 4195);
       flipped++;
     }

@@ -23,7 +23,11 @@ t.test('a full pool starts on a new machine, and can be emptied', { skip }, asyn
   let count = 0;
   for (const bytes of [8 * MiB, 64 * 1024]) {
     await t.rejects(async () => {
-      while (count < 5000) await server.put(`k${count++}`, randomBytes(bytes));
+      while (count < 5000) {
+        const key = `k${count}`;
+        count++;
+        await server.put(key, randomBytes(bytes));
+      }
     }, /space|full/i);
   }
   await server.replaceMachine();
@@ -49,7 +53,8 @@ for (const fileSystem of ['xfs', 'ext4'] as const) {
         .stateFolder;
     let count = 0;
     const hasMoved = async (): Promise<boolean> => {
-      await server.put(`k${count++}`, 'x').catch(String);
+      await server.put(`k${count}`, 'x').catch(String);
+      count++;
       return (await stateFolder()) === `${disks[1]}/ostraka.state`;
     };
     await until('the state has moved', hasMoved, 120_000);

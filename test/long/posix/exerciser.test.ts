@@ -62,7 +62,9 @@ t.test('Ostraka, encrypted and compressed, with snapshots and conversions', { sk
   let calls = 0;
   const disturb = async (): Promise<void> => {
     if (calls % 8 === 0) await pool.ostraka(['snapshot', 'create', pool.name, 'recent']);
-    if (calls++ % 8 === 6) await pool.ostraka(['snapshot', 'delete', pool.name, 'recent']);
+    const deletes = calls % 8 === 6;
+    calls++;
+    if (deletes) await pool.ostraka(['snapshot', 'delete', pool.name, 'recent']);
     await mixed.convert();
   };
   await exercise(

@@ -45,12 +45,11 @@ export async function offersFullSync(
     let pending = Buffer.alloc(0);
     client.on('data', (data: Buffer) => {
       pending = Buffer.concat([pending, data]);
-      for (
-        let end;
-        pending.length >= 4 && pending.length >= (end = 4 + pending.readUInt32BE());
-        pending = pending.subarray(end)
-      ) {
+      while (pending.length >= 4) {
+        const end = 4 + pending.readUInt32BE();
+        if (pending.length < end) break;
         server.write(withQuestion(pending.subarray(0, end)));
+        pending = pending.subarray(end);
       }
     });
     server.on('data', (data: Buffer) => answers.push(data)).pipe(client);

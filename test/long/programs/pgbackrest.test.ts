@@ -79,7 +79,10 @@ t.test('pgBackRest', { skip: await lacking('pgbackrest', 'openssl'), timeout: 60
     const command = ['postgres', '-D', data, ...settings.flatMap((setting) => ['-c', setting])];
     const server = spawn('setpriv', [...AS_POSTGRES, ...command], { env, cwd: home, stdio: 'ignore' });
     const exited = once(server, 'exit');
-    const stop = (): Promise<unknown> => (server.kill('SIGQUIT'), exited);
+    const stop = (): Promise<unknown> => {
+      server.kill('SIGQUIT');
+      return exited;
+    };
     t.teardown(stop);
     await until(
       'PostgreSQL accepts writes',

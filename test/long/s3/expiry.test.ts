@@ -40,10 +40,10 @@ const keysOf = (reports: readonly UploadReport[]): string[] => reports.map(({ ke
 async function start(Bucket: string, Key: string): Promise<() => Promise<unknown>> {
   const { UploadId } = await client().send(new sdk.CreateMultipartUploadCommand({ Bucket, Key }));
   let PartNumber = 0;
-  const send = (): Promise<unknown> =>
-    client().send(
-      new sdk.UploadPartCommand({ Bucket, Key, UploadId, PartNumber: ++PartNumber, Body: Buffer.alloc(200_000) }),
-    );
+  const send = (): Promise<unknown> => {
+    PartNumber++;
+    return client().send(new sdk.UploadPartCommand({ Bucket, Key, UploadId, PartNumber, Body: Buffer.alloc(200_000) }));
+  };
   await send();
   return send;
 }

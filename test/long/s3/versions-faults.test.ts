@@ -38,7 +38,8 @@ t.test('versions and locks survive kill -9 and the loss of two disks', async (t)
     const faults: string[] = [];
     for (const { Key, VersionId, Body } of versions) {
       const removal = client.send(new DeleteObjectCommand({ Bucket, Key, VersionId, BypassGovernanceRetention: true }));
-      if ((await removal.catch((error: unknown) => (error as Error).name)) !== 'AccessDenied') {
+      const outcome = await removal.catch((error: unknown) => (error as Error).name);
+      if (outcome !== 'AccessDenied') {
         faults.push(`${VersionId} is not locked`);
       }
       const read = await (

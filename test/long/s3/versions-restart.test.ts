@@ -35,8 +35,11 @@ t.test('a version that is deleted during a restart leaves the mount', async (t) 
     const restart = { isDone: false };
     const restarting = pool.ostraka(['restart', pool.name]).finally(() => (restart.isDone = true));
     while (!restart.isDone && versions.length > 0) {
-      if (await deleted(must(versions.at(-1), 'a version')).catch(() => false)) {
-        keys.push(must(versions.pop(), 'a version').key);
+      const last = must(versions.at(-1), 'a version');
+      const isDeleted = await deleted(last).catch(() => false);
+      if (isDeleted) {
+        versions.pop();
+        keys.push(last.key);
       } else {
         await sleep(1);
       }

@@ -19,7 +19,11 @@ t.test('deleting a snapshot works on a full pool', async (t) => {
   const fill = async (): Promise<void> => {
     for (const bytes of [4 * MiB, 256 * 1024, 40_000, 3000]) {
       const write = async (): Promise<never> => {
-        for (;;) await writeFile(pool.at(`fill${files++}`), Buffer.alloc(bytes, 'fill'), { flush: bytes > 3000 });
+        for (;;) {
+          const path = pool.at(`fill${files}`);
+          files++;
+          await writeFile(path, Buffer.alloc(bytes, 'fill'), { flush: bytes > 3000 });
+        }
       };
       await t.rejects(write(), { code: 'ENOSPC' });
     }

@@ -158,7 +158,9 @@ export class Load {
   ): Promise<void> {
     for (let step = 0; !this.#isStopped && step < 2000; step++) {
       const key = `${name}${step % 3}`;
-      const body = step % 7 === 6 ? undefined : Buffer.alloc((this.#size += 37), `${key} ${step}`);
+      const deletes = step % 7 === 6;
+      if (!deletes) this.#size += 37;
+      const body = deletes ? undefined : Buffer.alloc(this.#size, `${key} ${step}`);
       await write(key, body);
       this.#acknowledged.set(`${bucket}/${key}`, [
         ...(this.#acknowledged.get(`${bucket}/${key}`) ?? []),

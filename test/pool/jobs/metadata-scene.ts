@@ -24,7 +24,8 @@ export class Scene {
   /** A pool whose replicas are too large to be verified at the start. */
   static async create(test: Test, disks = 6): Promise<Scene> {
     const scene = new Scene(await PoolRig.create(test, disks));
-    const { namespace } = (scene.pool = await scene.rig.open());
+    scene.pool = await scene.rig.open();
+    const { namespace } = scene.pool;
     scene.ino = (await namespace.mkdir(1, 'marked', 0o755, caller)).ino;
     await namespace.setxattr(
       scene.ino,

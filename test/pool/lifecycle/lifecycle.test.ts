@@ -37,7 +37,8 @@ class Rig {
   static async open(t: Test, versioning?: Parameters<ObjectStore['buckets']['setVersioning']>[1]): Promise<Rig> {
     const rig = new Rig();
     const { clock } = rig;
-    const { store, bucket, pool } = (rig.objects = await BucketRig.open(t, { clock }));
+    rig.objects = await BucketRig.open(t, { clock });
+    const { store, bucket, pool } = rig.objects;
     if (versioning !== undefined) await store.buckets.setVersioning(bucket, versioning);
     const record = (action: LifecycleAction): void => void rig.recorded.push(action);
     const uploadExpiryDays = (): number => rig.uploadExpiryDays;

@@ -476,8 +476,10 @@ t.test('a witness whose removal is refused stays in use', { skip: longOnly }, as
   const change = diskSet.changeMembership.bind(diskSet);
   let changes = 0;
   // It is marked, and cannot give up its vote.
-  diskSet.changeMembership = (next, fence) =>
-    ++changes === 2 ? Promise.reject(new OperatingError('EIO', 'not now')) : change(next, fence);
+  diskSet.changeMembership = (next, fence) => {
+    changes++;
+    return changes === 2 ? Promise.reject(new OperatingError('EIO', 'not now')) : change(next, fence);
+  };
   await t.rejects(members.remove(3, false), { message: 'not now' });
   t.same(membersOf(pool), before);
 });

@@ -166,7 +166,9 @@ t.test('messages', async (t) => {
     { NOTIFY_SOCKET: '/run/n', WATCHDOG_USEC: '2000000', WATCHDOG_PID: '7' },
     7,
     (socket, text) => {
-      if (full-- > 0) return -errnoNumber('EAGAIN');
+      const isFull = full > 0;
+      full--;
+      if (isFull) return -errnoNumber('EAGAIN');
       sent.push(`${socket} ${text}`);
       return 0;
     },

@@ -64,7 +64,8 @@ export class Model {
 
   replace(path: string, at: number, piece: Piece): void {
     const pieces = must(this.files.get(path), `${path} exists`);
-    this.#count(pieces.splice(at, 1, piece), 'names', -1);
+    const replaced = pieces.splice(at, 1, piece);
+    this.#count(replaced, 'names', -1);
     this.#count([piece], 'names', 1);
   }
 

@@ -86,7 +86,8 @@ export class Maildir implements Workload {
     const { drive, model, random, stepBytes } = this.scene;
     for (let bytes = 0; bytes < stepBytes;) {
       const piece = model.newPiece(sizeBetween(random, KiB, 128 * KiB));
-      const name = String(this.#count++);
+      const name = String(this.#count);
+      this.#count++;
       await this.scene.makeRoom(piece.data.length);
       await drive.create(`mail/tmp/${name}`, piece.data);
       await drive.rename(`mail/tmp/${name}`, `mail/new/${name}`);
@@ -99,7 +100,8 @@ export class Maildir implements Workload {
 
   async shrink(): Promise<void> {
     const { drive, model, random } = this.scene;
-    const mail = must(this.#mails.splice(random.below(this.#mails.length), 1)[0], 'there is a mail');
+    const [taken] = this.#mails.splice(random.below(this.#mails.length), 1);
+    const mail = must(taken, 'there is a mail');
     await drive.unlink(mail.path);
     model.remove('files', mail.path);
     this.bytes -= mail.bytes;
@@ -184,7 +186,8 @@ export class Generations implements Workload {
 
   async shrink(): Promise<void> {
     const { drive, model } = this.scene;
-    const { folder, paths } = must(this.#generations.shift(), 'there is a generation');
+    const oldest = this.#generations.shift();
+    const { folder, paths } = must(oldest, 'there is a generation');
     for (const path of paths) {
       const [piece] = model.files.get(path) ?? [];
       await drive.unlink(path);
@@ -224,10 +227,8 @@ export class Versions implements Workload {
 
   async shrink(): Promise<void> {
     const { drive, model, random } = this.scene;
-    const { key, version, bytes } = must(
-      this.#versions.splice(random.below(this.#versions.length), 1)[0],
-      'there is a version',
-    );
+    const [taken] = this.#versions.splice(random.below(this.#versions.length), 1);
+    const { key, version, bytes } = must(taken, 'there is a version');
     await drive.deleteVersion(key, version);
     model.remove('versions', `${key}/${version}`);
     this.bytes -= bytes;

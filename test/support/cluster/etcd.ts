@@ -75,7 +75,7 @@ export class EtcdMember {
 
   /** Starts the process without waiting for it. Later flags override earlier ones. */
   start(...flags: readonly string[]): void {
-    const [command = '', ...rest] = [
+    const commandLine = [
       ...this.prefix,
       program('etcd') ?? 'etcd',
       '--name',
@@ -97,6 +97,7 @@ export class EtcdMember {
       ...this.flags(),
       ...flags,
     ];
+    const [command = '', ...rest] = commandLine;
     // The janitor finds the process by the folder in its environment.
     const env = {
       PATH,
@@ -195,7 +196,7 @@ export class TestEtcd {
   /** Runs etcdctl as the root user, next to a member and against it, and returns its output. */
   async etcdctl(args: readonly string[], member = this.members.find(({ pid }) => pid !== undefined)): Promise<string> {
     const { caFile, certFile = '', keyFile = '' } = this.settings;
-    const [command = '', ...rest] = [
+    const commandLine = [
       ...(member?.prefix ?? []),
       program('etcdctl') ?? 'etcdctl',
       '--endpoints',
@@ -208,6 +209,7 @@ export class TestEtcd {
       ...(this.#authenticated ? ['--user', 'root:root-password'] : []),
       ...args,
     ];
+    const [command = '', ...rest] = commandLine;
     return (await run(command, rest)).stdout;
   }
 

@@ -121,11 +121,9 @@ export class RoutingRig {
 
   /** Starts two nodes. Partition N is led by node N modulo 2. */
   static async open(t: Test, etcd: TestEtcd, options: RoutingRigOptions = {}): Promise<RoutingRig> {
-    const rig = new RoutingRig(
-      await etcd.connect(`routing${clusters++}`),
-      await mkdtemp(join(tmpdir(), 'ostraka-')),
-      options,
-    );
+    const cluster = `routing${clusters}`;
+    clusters++;
+    const rig = new RoutingRig(await etcd.connect(cluster), await mkdtemp(join(tmpdir(), 'ostraka-')), options);
     t.teardown(async () => {
       for (const close of rig.#closing.reverse()) await close();
       await rm(rig.folder, { recursive: true });

@@ -174,7 +174,8 @@ export class SimulatedDisk implements Disk {
       }
       const operation: SimulatedOperation = { disk: this.directory, kind, path };
       const run = (): void => {
-        if (!this.#inFlight.delete(call)) return;
+        const wasInFlight = this.#inFlight.delete(call);
+        if (!wasInFlight) return;
         try {
           try {
             this.medium.checkFault(kind, path);

@@ -74,7 +74,8 @@ class Image {
     const image = new Image();
     image.#bytes = this.#bytes;
     image.length = this.length;
-    image.#shared = this.#shared = true;
+    image.#shared = true;
+    this.#shared = true;
     return image;
   }
 

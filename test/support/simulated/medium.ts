@@ -408,7 +408,8 @@ export class SimulatedMedium {
 
   #parent(path: string): [SimulatedDirectory, string] {
     const parts = path.split('/');
-    const name = must(parts.pop(), 'split gives one part at least');
+    const lastPart = parts.pop();
+    const name = must(lastPart, 'split gives one part at least');
     assert(name !== '' && name !== '.' && name !== '..', `not a path of a file within a disk: ${path}`);
     return [this.#directory(parts.join('/')), name];
   }

@@ -131,6 +131,10 @@ export class Line {
     const outcome = outcomeOf(
       this.client.send(new PutObjectCommand({ Bucket, Key, Body, ContentLength: data.length })),
     );
-    return { outcome, finish: () => (Body.end(data.subarray(-1)), outcome) };
+    const finish = (): typeof outcome => {
+      Body.end(data.subarray(-1));
+      return outcome;
+    };
+    return { outcome, finish };
   }
 }

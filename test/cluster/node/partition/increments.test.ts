@@ -152,8 +152,11 @@ t.test('increments continue while a merge hangs, and a recovery stops before a d
   let waiting = 0;
   const hang = new Promise<void>((resolve) => (resume = resolve));
   for (const store of partition.stores.all.values()) {
-    store.fault = ({ kind, key }) =>
-      kind === 'read' && key.startsWith('checkpoints/') && ++waiting > 0 ? hang : undefined;
+    store.fault = ({ kind, key }) => {
+      if (kind !== 'read' || !key.startsWith('checkpoints/')) return undefined;
+      waiting++;
+      return hang;
+    };
   }
   await putEach(pool, 'early', 40);
   await until('the merge has begun', () => waiting > 0);

@@ -16,7 +16,8 @@ const ip = (prefix: readonly string[], ...commands: string[]): Promise<unknown> 
   inHost(prefix, 'sh', '-ec', commands.map((command) => `ip ${command}`).join('\n'));
 
 function inHost(prefix: readonly string[], ...words: string[]): Promise<unknown> {
-  const [command = '', ...rest] = [...prefix, ...words];
+  const commandLine = [...prefix, ...words];
+  const [command = '', ...rest] = commandLine;
   return run(command, rest);
 }
 

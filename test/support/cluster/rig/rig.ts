@@ -145,12 +145,8 @@ export class Rig {
   async settled(hosts: readonly Host[] = this.hosts): Promise<ClusterReport> {
     let report: ClusterReport | undefined;
     const isSettled = async (): Promise<boolean> => {
-      const { nodes, partitions } = (report = await this.json<ClusterReport>(
-        hosts[0] as Host,
-        'cluster',
-        'status',
-        NAME,
-      ));
+      report = await this.json<ClusterReport>(hosts[0] as Host, 'cluster', 'status', NAME);
+      const { nodes, partitions } = report;
       const serving = hosts.every((host) =>
         nodes.some(({ name, online, endpoint }) => name === host.name && online && endpoint !== null),
       );
