@@ -16,12 +16,17 @@ const BUG_NAMES = new Set(['AssertionError', 'TypeError', 'RangeError', 'Referen
 /** Node reports exhausted memory and oversized input files as RangeErrors. */
 const RESOURCE_CODES = new Set<unknown>(['ERR_MEMORY_ALLOCATION_FAILED', 'ERR_FS_FILE_TOO_LARGE']);
 
+/** V8 gives a failed allocation no code, so only the message tells it from other RangeErrors. */
+function isFailedAllocation(error: Error): boolean {
+  return error.message === 'Array buffer allocation failed';
+}
+
 /** Returns true if `thrown` shows a fault in this program rather than in its input or environment. */
 export function isBug(thrown: unknown): thrown is Error {
   if (!(thrown instanceof Error)) return false;
   const { code } = thrown as { code?: unknown };
   if (code === 'ERR_NATIVE') return true;
-  return BUG_NAMES.has(thrown.name) && !RESOURCE_CODES.has(code) && thrown.message !== 'Array buffer allocation failed';
+  return BUG_NAMES.has(thrown.name) && !RESOURCE_CODES.has(code) && !isFailedAllocation(thrown);
 }
 
 let endProcess: ((bug: Error) => void) | undefined;

@@ -19,7 +19,8 @@ async function digestOfCode(): Promise<string> {
   for (const folder of FOLDERS.map((name) => join(import.meta.dirname, '..', name))) {
     const files = (await readdir(folder, { recursive: true })).filter((file) => file.endsWith('.js')).sort();
     while (files.length > 0) {
-      for (const code of await Promise.all(files.splice(0, FILES_AT_A_TIME).map((file) => read(join(folder, file))))) {
+      const batch = files.splice(0, FILES_AT_A_TIME);
+      for (const code of await Promise.all(batch.map((file) => read(join(folder, file))))) {
         hash.update(code);
       }
     }

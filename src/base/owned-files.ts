@@ -21,7 +21,11 @@ interface Owner {
 let temporaries = 0;
 
 const pathOf = ({ fd }: FileHandle): string => `/proc/self/fd/${fd}`;
-const beside = (path: string): string => join(dirname(path), `.ostraka-${process.pid}-${++temporaries}`);
+
+function beside(path: string): string {
+  temporaries++;
+  return join(dirname(path), `.ostraka-${process.pid}-${temporaries}`);
+}
 
 /** Returns false also if the path cannot be examined. */
 export function exists(path: string): Promise<boolean> {

@@ -38,8 +38,13 @@ export function decodeName(bytes: Buffer): string {
   for (let at = 0; at < bytes.length;) {
     let length = 1;
     while (length <= UTF8_BYTES_MAX && !isUtf8(bytes.subarray(at, at + length))) length++;
-    if (length > UTF8_BYTES_MAX) text += String.fromCharCode(RAW_BYTE_BASE + bytes.readUInt8(at++));
-    else text += bytes.toString('utf8', at, (at += length));
+    if (length > UTF8_BYTES_MAX) {
+      text += String.fromCharCode(RAW_BYTE_BASE + bytes.readUInt8(at));
+      at++;
+    } else {
+      text += bytes.toString('utf8', at, at + length);
+      at += length;
+    }
   }
   return text;
 }

@@ -87,7 +87,8 @@ export function reassigned({ ranges }: Layout, { start, end }: KeySpan, partitio
     ...within({ start: end, end: KEYS_END }),
   ]) {
     if (range.start < range.end) {
-      joined.push(joined.at(-1)?.partition === range.partition ? { ...range, ...joined.pop(), end: range.end } : range);
+      const continued = joined.at(-1)?.partition === range.partition ? joined.pop() : undefined;
+      joined.push(continued === undefined ? range : { ...range, ...continued, end: range.end });
     }
   }
   return joined;

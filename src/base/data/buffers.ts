@@ -101,7 +101,8 @@ export class BufferPool {
     this.#cancel = resting.clock.after(BUFFERS_REST_MS, () => {
       this.#cancel = undefined;
       // Buffers in use are not affected, and return later.
-      this.#discard(this.#free.splice(Math.max(resting.keepMax, this.#free.length - this.#unused)));
+      const surplus = this.#free.splice(Math.max(resting.keepMax, this.#free.length - this.#unused));
+      this.#discard(surplus);
       this.#armTrim();
     });
   }
@@ -114,6 +115,7 @@ export class BufferPool {
   close(): void {
     this.#closed = true;
     this.#cancel?.();
-    this.#discard(this.#free.splice(0));
+    const allFree = this.#free.splice(0);
+    this.#discard(allFree);
   }
 }

@@ -79,7 +79,8 @@ export class NumberMap<V> {
   clear(): void {
     this.#keys = [];
     this.#values = [];
-    this.#used = this.#size = 0;
+    this.#size = 0;
+    this.#used = 0;
     this.#capacity = ENTRIES_MIN;
     this.#places = new Int32Array(ENTRIES_MIN * PLACES_PER_ENTRY);
   }
@@ -106,7 +107,9 @@ export class NumberMap<V> {
       to++;
       this.#place(key, to);
     }
-    keys.length = values.length = Math.min(keys.length, capacity);
+    const keptLength = Math.min(keys.length, capacity);
+    values.length = keptLength;
+    keys.length = keptLength;
     values.fill(undefined, to);
     this.#used = to;
   }

@@ -60,7 +60,11 @@ export class FuseNotifier {
     const socket = new Socket({ fd });
     socket.unref();
     socket.on('readable', () => {
-      for (let answer; (answer = socket.read(HEADER_BYTES) as Buffer | null) !== null;) this.#answered(answer);
+      for (;;) {
+        const answer = socket.read(HEADER_BYTES) as Buffer | null;
+        if (answer === null) break;
+        this.#answered(answer);
+      }
     });
     socket.on('error', () => undefined);
     // If the helper was killed, the next notification starts a new one.

@@ -20,7 +20,15 @@ export function builtPath(folder: 'io' | 'fuse', name: string): string {
   return join(packageRoot, 'native', folder, 'build', 'Release', name);
 }
 
-/** Explains why the dynamic loader or Node refused a native module. */
+function reasonOfLoader({ message }: Error): string {
+  if (message.includes('NODE_MODULE_VERSION')) {
+    return `it was built for another version of Node than ${process.versions.node}`;
+  }
+  if (/No such file|Could not locate/.test(message)) return 'it was not built';
+  return message;
+}
+
+/** Explains why the dynamic loader or Node refused a native module. Both give the reason only as text. */
 export function loadFailure(what: string, cause: Error): OperatingError {
   const [, file, library] =
     /(?:^|\s)((lib[\w+-]+)\.so[\d.]*): cannot open shared object file/.exec(cause.message) ?? [];
@@ -31,12 +39,7 @@ export function loadFailure(what: string, cause: Error): OperatingError {
       cause,
     });
   }
-  const reason = cause.message.includes('NODE_MODULE_VERSION')
-    ? `it was built for another version of Node than ${process.versions.node}`
-    : /No such file|Could not locate/.test(cause.message)
-      ? 'it was not built'
-      : cause.message;
-  return new OperatingError('ENOENT', `${what} cannot be loaded: ${reason}`, {
+  return new OperatingError('ENOENT', `${what} cannot be loaded: ${reasonOfLoader(cause)}`, {
     hint: `Run "npm rebuild" in ${packageRoot}`,
     cause,
   });

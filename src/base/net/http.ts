@@ -66,9 +66,10 @@ export class HttpClient {
   send({ body, limitMs, silenceMs, signal, ...options }: HttpRequest): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       let answer: IncomingMessage | undefined;
-      const sent = request({ ...this.#place, ...options, timeout: silenceMs ?? 0 }, (response) =>
-        resolve((answer = response)),
-      );
+      const sent = request({ ...this.#place, ...options, timeout: silenceMs ?? 0 }, (response) => {
+        answer = response;
+        resolve(response);
+      });
       // A request that waits for a tunnel reports no error of its own.
       const fail = (error: OperatingError): void => {
         reject(error);

@@ -131,7 +131,8 @@ export class DirectoryClient implements VersionedClient {
   async #publish(temporary: string, key: string, content: readonly Uint8Array[]): Promise<void> {
     const { held } = this;
     await this.#makeDirectories(parentOf(key));
-    if ((await held.stat(key).catch(unlessMissing)) === undefined) {
+    const existing = await held.stat(key).catch(unlessMissing);
+    if (existing === undefined) {
       await held.call('create', key, (io, disk) => io.rename(disk, temporary, key));
     } else {
       const wanted = Buffer.concat(content);

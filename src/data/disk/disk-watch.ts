@@ -314,7 +314,8 @@ export class DiskWatch implements SetMember {
   }
 
   async #probe(disk: Disk): Promise<void> {
-    this.#probingSinceMs = this.#probedMs = this.#host.clock.monotonicMs();
+    this.#probedMs = this.#host.clock.monotonicMs();
+    this.#probingSinceMs = this.#probedMs;
     try {
       await this.#limitLocal(disk, disk.probe(), 'a probe');
       if (this.#readOnly) {

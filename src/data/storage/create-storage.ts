@@ -163,7 +163,7 @@ class BlobStorage implements Storage {
     return this.#run(async () => {
       await this.#boundUnsynced();
       return this.#slots.run(() => {
-        const blob = makeBlobId(this.#pool.options.epoch, this.#blobs++);
+        const blob = this.#nextBlobId();
         return this.#encoder.with(blob, data, profile, (encoded) => this.#write(blob, encoded, profile, streamed));
       });
     });
@@ -174,16 +174,14 @@ class BlobStorage implements Storage {
     return this.#run(async () => {
       if (content.length > this.blobBytesMax) refuse('EFBIG', 'another node has offered a blob that is too large');
       await this.#boundUnsynced();
-      return stored(
-        await storeFrom(
-          this.#pool,
-          this.#writer,
-          makeBlobId(this.#pool.options.epoch, this.#blobs++),
-          content,
-          profile,
-        ),
-      );
+      const blob = this.#nextBlobId();
+      return stored(await storeFrom(this.#pool, this.#writer, blob, content, profile));
     });
+  }
+
+  #nextBlobId(): BlobId {
+    const serial = this.#blobs++;
+    return makeBlobId(this.#pool.options.epoch, serial);
   }
 
   sourceOf(location: Location, bytes: number): BlobSource | undefined {

@@ -20,7 +20,8 @@ export function hasKnownHost(request: ScreenedRequest, names: readonly string[])
 
 /** Another port of the same host is another site here. Programs other than browsers send neither header. */
 export function isFromOtherSite({ headers }: ScreenedRequest): boolean {
-  const [origin, site = 'none'] = [headers.get('origin'), headers.get('sec-fetch-site')];
+  const origin = headers.get('origin');
+  const site = headers.get('sec-fetch-site') ?? 'none';
   if (site !== 'none' && site !== 'same-origin') return true;
   return origin !== undefined && origin.replace(/^https?:\/\//, '') !== headers.get('host')?.toLowerCase();
 }

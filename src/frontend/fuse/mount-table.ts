@@ -56,7 +56,8 @@ export function parseMountTable(table: string): MountEntry[] {
 /**
  * Returns the path in the form that the mount table uses. Symbolic links are resolved only in the parent directory,
  * because the last component may be a dead mount.
- * @throws OperatingError ENOENT if the parent directory cannot be resolved
+ * @throws OperatingError ENOENT if the parent directory cannot be resolved, for whatever reason. A pool must stay
+ *   usable if its last mount point lies in a directory that has failed or that the user may no longer enter.
  */
 export async function tablePath(path: string): Promise<string> {
   const absolute = resolve(path);

@@ -40,7 +40,11 @@ export class Backlog {
     const startBytes = this.#appendedBytes;
     this.#appendedBytes += bytes;
     const last = this.#marks.at(-1);
-    if (last !== undefined && startBytes - last.startBytes < MARK_BYTES) last.position = position;
-    else if (this.#marks.push({ startBytes, position }) > MARKS_MAX) this.#marks.shift();
+    if (last !== undefined && startBytes - last.startBytes < MARK_BYTES) {
+      last.position = position;
+    } else {
+      this.#marks.push({ startBytes, position });
+      if (this.#marks.length > MARKS_MAX) this.#marks.shift();
+    }
   }
 }

@@ -59,11 +59,8 @@ export class PartCipher {
   }
 
   #nextContext(preamble: Uint8Array): Uint8Array {
-    return new ByteWriter()
-      .bytes(this.#headerSeal)
-      .u64(this.#parts++)
-      .bytes(preamble)
-      .view();
+    const partIndex = this.#parts++;
+    return new ByteWriter().bytes(this.#headerSeal).u64(partIndex).bytes(preamble).view();
   }
 
   seal(preamble: Uint8Array, content: Uint8Array): Buffer {

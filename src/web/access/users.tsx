@@ -43,6 +43,11 @@ function quotaColumn(quotas: ReadonlyMap<string, Quota>): Column<UserReport> {
   return { header: 'Quota', cell };
 }
 
+/** The daemon also sends EEXIST for a name in use, so only the option in its hint identifies this refusal. */
+function isNameOfDeletedUser(error: ApiError): boolean {
+  return error.hint?.includes('--reuse-name') === true;
+}
+
 function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [name, setName] = useState('');
   const [policies, setPolicies] = useState<string[]>([]);
@@ -51,7 +56,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [reuseName, setReuseName] = useState<boolean | undefined>(undefined);
   const create = async () => {
     await control({ verb: 'user-create', name, policies, groups, reuseName }).catch((error: unknown) => {
-      if (!(error instanceof ApiError) || error.hint?.includes('--reuse-name') !== true) throw error;
+      if (!(error instanceof ApiError) || !isNameOfDeletedUser(error)) throw error;
       setReuseName(false);
       throw new ApiError(error.code, error.message, error.status);
     });

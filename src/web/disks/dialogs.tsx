@@ -103,6 +103,11 @@ export function AddDialog({ onClose }: Pick<Props, 'onClose'>) {
   );
 }
 
+/** The daemon sends this refusal as EIO, like a failure of the new disk, so only its message identifies it. */
+function wouldLoseData(error: unknown): boolean {
+  return error instanceof ApiError && error.message.includes('cannot be read without disk');
+}
+
 export function ReplaceDialog({ disk, onClose, onDone }: Props) {
   const [directory, setDirectory] = useState('');
   const [refused, setRefused] = useState(false);
@@ -118,7 +123,7 @@ export function ReplaceDialog({ disk, onClose, onDone }: Props) {
       toast(`Disk ${answer.disk.number} replaces disk ${disk.number}.`);
       onDone();
     } catch (error) {
-      if (error instanceof ApiError && error.message.includes('cannot be read without disk')) setRefused(true);
+      if (wouldLoseData(error)) setRefused(true);
       throw error;
     }
   };

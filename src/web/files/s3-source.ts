@@ -88,7 +88,8 @@ function checked(answer: Document): void {
 
 async function uploadInParts(bucket: string, key: string, file: File, overwrite: boolean): Promise<Transfer> {
   // The completion decides. This only saves sending a large file in vain, so its failure does not matter.
-  if (!overwrite && (await s3('HEAD', bucket, key).catch(() => undefined)) !== undefined) throw exists();
+  const existing = overwrite ? undefined : await s3('HEAD', bucket, key).catch(() => undefined);
+  if (existing !== undefined) throw exists();
   const headers = { 'content-type': file.type || 'application/octet-stream' };
   const uploadId = text(await s3Xml('POST', bucket, key, { query: { uploads: '' }, headers }), 'UploadId');
   const partBytes = Math.max(PART_BYTES, Math.ceil(file.size / PARTS_MAX));

@@ -36,7 +36,10 @@ async function sortInto(sorted: string[], names: readonly string[], clock: Clock
   if (names.length <= STEP_NAMES) return void sorted.push(...names.filter((name) => !NO_OBJECT.test(name)).sort());
   const groups = new Map<string, string[]>();
   for (const [index, name] of names.entries()) {
-    if (groups.get(name.charAt(depth))?.push(name) === undefined) groups.set(name.charAt(depth), [name]);
+    const character = name.charAt(depth);
+    const group = groups.get(character);
+    if (group === undefined) groups.set(character, [name]);
+    else group.push(name);
     if (index % STEP_NAMES === 0) await clock.yield();
   }
   for (const character of [...groups.keys()].sort()) {

@@ -10,7 +10,7 @@ import {
   type S3Client,
 } from '@aws-sdk/client-s3';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
-import { isTransient, statusOf } from './failures.js';
+import { isTransient, isUnsupported, statusOf } from './failures.js';
 import { isArchive } from './listed.js';
 import type { Requests } from './requests.js';
 
@@ -28,9 +28,7 @@ export function askSetting<T>(
       const error = asOperatingError(thrown);
       const status = statusOf(error);
       if (status === undefined || isTransient(error)) throw error;
-      return [404, 405, 501].includes(status) || /\((NotImplemented|NotSupported|Unsupported)/.test(error.message)
-        ? undefined
-        : 'unknown';
+      return [404, 405, 501].includes(status) || isUnsupported(error) ? undefined : 'unknown';
     });
 }
 

@@ -62,10 +62,14 @@ export function credentialsFor(
   };
 }
 
+/** The SDK has one class of error for all failures of a profile, so only its message shows that it found nothing. */
+function saysOnlyNotFound(error: Error): boolean {
+  return error.message.startsWith('Could not resolve');
+}
+
 function noCredentials(address: string, profile: string, thrown: unknown): OperatingError {
   const file = variable('AWS_SHARED_CREDENTIALS_FILE') ?? '~/.aws/credentials';
-  const reason =
-    thrown instanceof Error && !thrown.message.startsWith('Could not resolve') ? `: ${thrown.message}` : '';
+  const reason = thrown instanceof Error && !saysOnlyNotFound(thrown) ? `: ${thrown.message}` : '';
   return new OperatingError('EACCES', `no credentials for the store were found in the profile "${profile}"${reason}`, {
     disk: address,
     hint: `Put aws_access_key_id and aws_secret_access_key under [${profile}] in ${file}, for the user who runs the pool.`,

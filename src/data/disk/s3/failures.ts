@@ -13,15 +13,18 @@ export class StoreError extends OperatingError {
   readonly transience: Transience | undefined;
   /** The HTTP status, if the store answered. */
   readonly status: number | undefined;
+  /** The error code in the store's answer, such as "NoSuchKey". */
+  readonly s3Code: string | undefined;
 
   constructor(
     code: ErrnoName,
     message: string,
-    detail: { disk: string; hint?: string; transience?: Transience; status?: number },
+    detail: { disk: string; hint?: string; transience?: Transience; status?: number; s3Code?: string | undefined },
   ) {
     super(code, message, detail);
     this.transience = detail.transience;
     this.status = detail.status;
+    this.s3Code = detail.s3Code;
   }
 }
 
@@ -31,6 +34,11 @@ export function statusOf(error: OperatingError): number | undefined {
 
 export function isTransient(error: OperatingError): boolean {
   return error instanceof StoreError && error.transience !== undefined;
+}
+
+/** Returns true if the store has answered that it lacks a feature. */
+export function isUnsupported(error: OperatingError): boolean {
+  return error instanceof StoreError && UNSUPPORTED.test(error.s3Code ?? '');
 }
 
 interface SdkError {
@@ -46,6 +54,7 @@ const THROTTLED = /^(?:SlowDown$|Throttling|TooManyRequests|RequestLimitExceeded
 /** The request was damaged or delayed on its way, or met another one for the same key. */
 const REPEATABLE = /^(?:RequestTimeout|BadDigest|IncompleteBody|ConditionalRequestConflict|OperationAborted)$/;
 const WRONG_REGION = /^(?:PermanentRedirect|AuthorizationHeaderMalformed|IllegalLocationConstraintException)$/;
+const UNSUPPORTED = /^(?:NotImplemented|NotSupported|Unsupported)/;
 const UNREACHABLE =
   /^(?:ECONN|EHOST|ENET|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|EADDRNOTAVAIL|ERR_STREAM_PREMATURE_CLOSE)/;
 /** A store's own words are cut to this length. */
@@ -84,18 +93,22 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   return new StoreError('EIO', `a request to the store failed: ${message || name}`, { disk, transience: 'failed' });
 }
 
+/** MinIO reports an internal error if its disk fills up during an upload. Only the message gives the cause. */
+function hasFilledUp(name: string, message: string): boolean {
+  return name === 'InternalError' && /no space left on device/i.test(message);
+}
+
 function refusal(status: number, name: string, message: string, disk: string): StoreError {
   const isS3 = !/^(?:Unknown|Error$|\w*(?:Syntax|Type)Error|\d*$)/.test(name);
+  const s3Code = isS3 ? name : undefined;
   const answer = isS3 ? `${name}: ${message}` : `HTTP status ${status}`;
   const fail = (code: ErrnoName, what: string, more: { hint?: string; transience?: Transience } = {}): StoreError =>
-    new StoreError(code, `${what} (${answer})`, { disk, status, ...more });
+    new StoreError(code, `${what} (${answer})`, { disk, status, s3Code, ...more });
   if (name === 'NoSuchKey' || name === 'NoSuchVersion') return fail('ENOENT', 'the store has no such object');
   if (name === 'NoSuchBucket') {
     return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
   }
-  // MinIO reports an internal error if its disk fills up during an upload.
-  const hasFilledUp = name === 'InternalError' && /no space left on device/i.test(message);
-  if (status === 507 || FULL.test(name) || hasFilledUp) return fail('ENOSPC', 'the store is full');
+  if (status === 507 || FULL.test(name) || hasFilledUp(name, message)) return fail('ENOSPC', 'the store is full');
   if (status === 429 || THROTTLED.test(name)) {
     return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });
   }

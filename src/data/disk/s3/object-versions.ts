@@ -78,10 +78,8 @@ export class ObjectVersions implements Versions {
         this.sdk.send(new ListObjectVersionsCommand({ ...input, ...more }), { abortSignal: signal }),
       ),
     );
-    const [key = '', version] = [
-      page.NextKeyMarker,
-      page.NextVersionIdMarker === '' ? undefined : page.NextVersionIdMarker,
-    ];
+    const key = page.NextKeyMarker ?? '';
+    const version = page.NextVersionIdMarker === '' ? undefined : page.NextVersionIdMarker;
     if (
       page.IsTruncated === undefined ||
       (page.IsTruncated && (key === '' || (key === from?.key && version === from.version)))

@@ -128,7 +128,8 @@ export class Requests {
       // The time of a long transfer does not count, or its first failure would be final.
       if (transience !== 'lost') call.spentMs += Math.min(clock.monotonicMs() - call.attemptMs, limitMs);
       const timeoutsMax = transience === 'throttled' ? limits.THROTTLED_TIMEOUTS : limits.RETRY_TIMEOUTS;
-      if (++counts[transience] >= ATTEMPTS_MAX[transience] || call.spentMs >= timeoutsMax * this.#timeoutMs) {
+      counts[transience]++;
+      if (counts[transience] >= ATTEMPTS_MAX[transience] || call.spentMs >= timeoutsMax * this.#timeoutMs) {
         if (transience === 'stalled') this.#timedOut++;
         throw error;
       }
@@ -156,7 +157,8 @@ export class Requests {
       const bytes = uploadBytes + downloadBytes;
       const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
       const end = (outcome: Outcome<T>): void => {
-        if (!this.#running.delete(running)) return;
+        const wasRunning = this.#running.delete(running);
+        if (!wasRunning) return;
         bytesInFlight -= bytes;
         cancelTimer();
         signal?.removeEventListener('abort', onAbort);

@@ -30,7 +30,8 @@ export function* suspectSets(
   let tries = 0;
   for (let size = 0; size <= shards.length - k; size++) {
     for (const set of subsets(ordered, size)) {
-      if (tries++ === SHARD_SEARCH_TRIES_MAX) return;
+      if (tries === SHARD_SEARCH_TRIES_MAX) return;
+      tries++;
       yield set;
     }
   }

@@ -133,7 +133,8 @@ export class LateDisks {
     const givenUp = new Set<DiskNumber>();
     await new Promise<void>((resolve) => {
       const ended = (disk: DiskNumber): void => {
-        if (!pending.delete(disk) || pending.size > 0) return;
+        const wasPending = pending.delete(disk);
+        if (!wasPending || pending.size > 0) return;
         stop();
         resolve();
       };

@@ -91,7 +91,10 @@ function setShares(zones: readonly Zone[], lambda: number): number {
   let total = 0;
   for (const zone of zones) {
     let sum = 0;
-    for (const member of zone.members) sum += member.share = Math.min(1, lambda * member.candidate.freeBytes);
+    for (const member of zone.members) {
+      member.share = Math.min(1, lambda * member.candidate.freeBytes);
+      sum += member.share;
+    }
     if (sum > zone.limit) {
       for (const member of zone.members) member.share *= zone.limit / sum;
       sum = zone.limit;

@@ -162,7 +162,10 @@ export class Pool {
   segmentsOn(number: DiskNumber): DiskSegments {
     let diskSegments = this.#diskSegments.get(number);
     if (!diskSegments) {
-      const nextSegment = (): number => makeSegmentId(this.options.epoch, this.#segments++);
+      const nextSegment = (): number => {
+        const serial = this.#segments++;
+        return makeSegmentId(this.options.epoch, serial);
+      };
       const segments = { tally: this.tally, bytesMax: this.options.segmentBytesMax ?? SEGMENT_BYTES_MAX };
       diskSegments = new DiskSegments({
         pool: this.options.poolId,

@@ -360,7 +360,8 @@ export class Freeing {
         const walk = new SegmentWalk(held.file, this.#identity(diskSegments, segment));
         for await (const header of walk.records()) {
           scan.reached = header.offset;
-          if (!scan.freed.delete(header.offset)) {
+          const wasFreed = scan.freed.delete(header.offset);
+          if (!wasFreed) {
             sealed.records++;
             sealed.bytes += RECORD_HEADER_BYTES + header.shardBytes;
           }
@@ -405,7 +406,8 @@ export class Freeing {
     for (const segment of segments) {
       const key = `${disk}/${segment}`;
       if (isSurveyed(key)) continue;
-      if (visited++ === count) return;
+      if (visited === count) return;
+      visited++;
       const sizeBytes = this.#large.get(key) ?? (await this.#sizeOf(diskSegments, segment));
       if (sizeBytes >= SMALL_SEGMENT_BYTES && !isSparse(key, sizeBytes)) {
         this.#large.set(key, sizeBytes);

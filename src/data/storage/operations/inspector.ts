@@ -312,9 +312,13 @@ export class Inspector {
    */
   #readFailed(scan: Scan, error: OperatingError): void {
     this.#checkOnline(scan);
-    if (error.code === 'EIO' && ++scan.failedReads < FAILED_READS_MAX) return;
-    if (error.code === 'EIO') this.#pool.options.diskSet.reportFailure(scan.diskSegments.number, error);
-    else this.#pool.ioFailed(scan.diskSegments.number, scan.disk, 'read', error);
+    if (error.code === 'EIO') {
+      scan.failedReads++;
+      if (scan.failedReads < FAILED_READS_MAX) return;
+      this.#pool.options.diskSet.reportFailure(scan.diskSegments.number, error);
+    } else {
+      this.#pool.ioFailed(scan.diskSegments.number, scan.disk, 'read', error);
+    }
     throw error;
   }
 

@@ -100,7 +100,8 @@ export class Syncer {
     // What those rounds move comes into the index after the caller asked, too.
     let unmoved = true;
     while (this.#running) {
-      if (!(await this.#running.catch(orElse(false)))) unmoved = false;
+      const movedNothing = await this.#running.catch(orElse(false));
+      if (!movedNothing) unmoved = false;
     }
     this.#next = undefined;
     return (await this.#start()) && unmoved;

@@ -127,7 +127,10 @@ export class ApplyStep {
   async #local(place: NamePlace | VersionPlace): Promise<LocalPlace> {
     const id = place.kind === 'name' ? place.parent : place.bucket;
     let ino = this.#directories.get(id);
-    if (ino === undefined) this.#directories.set(id, (ino = await this.inoOf(id)));
+    if (ino === undefined) {
+      ino = await this.inoOf(id);
+      this.#directories.set(id, ino);
+    }
     return place.kind === 'name' ? { ...place, parent: ino } : { ...place, bucket: ino };
   }
 

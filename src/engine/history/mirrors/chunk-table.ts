@@ -38,7 +38,9 @@ export class ChunkTable {
     const entry = this.#size;
     const chain = hash % CHAINS;
     const blob = this.#starts.length - 1;
-    const block = (this.#blocks[Math.floor(entry / BLOCK_ENTRIES)] ??= new Uint32Array(BLOCK_ENTRIES * FIELDS));
+    const blockIndex = Math.floor(entry / BLOCK_ENTRIES);
+    this.#blocks[blockIndex] ??= new Uint32Array(BLOCK_ENTRIES * FIELDS);
+    const block = this.#blocks[blockIndex];
     block.set(
       [Math.floor(hash / CHAINS), this.#chains[chain] ?? 0, blob, offset - blobStart],
       (entry % BLOCK_ENTRIES) * FIELDS,
@@ -58,9 +60,9 @@ export class ChunkTable {
       const [rest, next = 0, blob = 0, offset = 0] =
         this.#blocks[Math.floor(entry / BLOCK_ENTRIES)]?.subarray(at, at + FIELDS) ?? [];
       if (rest === Math.floor(hash / CHAINS)) {
-        return (this.#uses[blob] = (this.#uses[blob] ?? 0) + 1) > this.usesMax
-          ? undefined
-          : (this.#starts[blob] ?? 0) + offset;
+        const uses = (this.#uses[blob] ?? 0) + 1;
+        this.#uses[blob] = uses;
+        return uses > this.usesMax ? undefined : (this.#starts[blob] ?? 0) + offset;
       }
       entry = next;
     }

@@ -49,11 +49,9 @@ async function unwrittenUpTo(
     base.missing !== undefined && start < base.missing.end ? base.missing.start : Infinity,
   );
   const last = Math.max(state.id, base.state.id);
-  for (
-    let id = Math.min(state.id, base.state.id);
-    start < end && (id = await state.firstSaving(row, id)) < last;
-    id++
-  ) {
+  for (let id = Math.min(state.id, base.state.id); start < end; id++) {
+    id = await state.firstSaving(row, id);
+    if (id >= last) break;
     end = (await savedIn(index, row, id, { start, end })).spans[0]?.start ?? end;
   }
   return end;

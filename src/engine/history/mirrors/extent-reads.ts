@@ -58,10 +58,8 @@ export class ExtentReads {
     if (blob === GIVEN_UP) return { extent, result: new OperatingError('EIO', 'the data was given up') };
     let known = this.#blobs.get(blob);
     if (known === undefined) {
-      this.#blobs.set(
-        blob,
-        (known = { location: await this.dependencies.metadataStore.locations.find(blob), ranges: [] }),
-      );
+      known = { location: await this.dependencies.metadataStore.locations.find(blob), ranges: [] };
+      this.#blobs.set(blob, known);
       this.dependencies.pins.pin(blob);
     }
     const read = { extent };

@@ -128,7 +128,10 @@ export class MirrorLinks {
     const cookie = above.nextCookie;
     const linked = draftOf(row);
     const grown = draftOf(above);
-    if (!isDir && linked.links++ > 0) linked.flags |= INODE_HAD_NAMES;
+    if (!isDir) {
+      if (linked.links > 0) linked.flags |= INODE_HAD_NAMES;
+      linked.links++;
+    }
     linked.parent = above.ino;
     linked.cookie = cookie;
     grown.size = above.size + 1;
@@ -143,7 +146,8 @@ export class MirrorLinks {
     const { change } = this;
     const { buckets } = this.dependencies.metadataStore;
     for (let at = to, depth = 0; at.ino !== this.top; at = await this.directory(at.parent)) {
-      if (at.ino === row.ino || ++depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
+      depth++;
+      if (at.ino === row.ino || depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
     }
     if (
       buckets.size > 0 &&

@@ -46,7 +46,8 @@ export async function knownMissingIn(
       for (const { offset, bytes } of extents.filter((extent) => extent.kind === 'blob' && lost.has(extent.blob))) {
         const range = { start: offset, end: offset + bytes };
         // The extent may lie in a part of its blob that is left.
-        if (!(await readExtents(dependencies, tree.state, row, range).catch(ignoreFailure))) {
+        const readable = await readExtents(dependencies, tree.state, row, range).catch(ignoreFailure);
+        if (!readable) {
           missing.add(await missingAt(tree, place, range));
         }
       }

@@ -120,7 +120,9 @@ export class Publication {
       locks: 'compliance',
       note: this.#note,
     });
-    for (let at; (at = must(this.#row.receipt.cursor, 'a cursor').record) < file.size;) {
+    for (;;) {
+      const at = must(this.#row.receipt.cursor, 'a cursor').record;
+      if (at >= file.size) break;
       this.onProgress?.(at / file.size);
       await application.apply(await readRecords(dependencies, file, at));
     }
@@ -174,7 +176,10 @@ export class Publication {
     const records: SpooledRecord[] = [];
     const add = (record: ChangeRecord): Promise<void> | undefined => {
       const bytes = 'attributes' in record ? record.attributes.parts.length : 0;
-      return records.push({ record, bytes }) < REVERT_RECORDS ? undefined : application.apply(records.splice(0));
+      records.push({ record, bytes });
+      if (records.length < REVERT_RECORDS) return undefined;
+      const batch = records.splice(0);
+      return application.apply(batch);
     };
     const diff = new TreeDiff({ index, clock, classes }, before, after, {
       add,
@@ -207,11 +212,14 @@ export class Publication {
   async #dropBindings(): Promise<void> {
     const { metadataStore, clock, checkRunning } = this.dependencies;
     let range = tableRange(TABLES.binding, CHANGE_STEP_ROWS);
-    for (let rows; (rows = await metadataStore.index.scan(range)).length > 0; await clock.yield()) {
+    for (;;) {
+      const rows = await metadataStore.index.scan(range);
+      if (rows.length === 0) break;
       checkRunning();
       const keys = rows.map(({ key }) => key);
       await metadataStore.cleanUp((change) => keys.forEach((key) => change.delete(key)));
       range = { ...range, start: keys.at(-1) ?? range.start };
+      await clock.yield();
     }
   }
 

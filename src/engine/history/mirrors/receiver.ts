@@ -75,11 +75,9 @@ async function directoryFor(
 ): Promise<{ top: InodeRow; isMade: boolean }> {
   let top = must(await change.inode(ROOT_INO), 'the root');
   let depth = 0;
-  for (
-    let entry;
-    depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined;
-    depth++
-  ) {
+  for (; depth < path.length; depth++) {
+    const entry = await change.dirent(top.ino, path[depth] ?? '');
+    if (entry === undefined) break;
     top = (await change.inode(entry.ino)) ?? refuse('EIO', `inode ${entry.ino} is missing`);
   }
   await checkPlace(dependencies.metadataStore, pathText(path), top, depth === path.length);

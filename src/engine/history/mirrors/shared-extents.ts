@@ -137,7 +137,10 @@ export class SharedExtents {
     };
     let changes = 0;
     await list({
-      add: () => (++changes % CHANGE_STEP_ROWS === 0 ? this.pause() : undefined),
+      add: () => {
+        changes++;
+        return changes % CHANGE_STEP_ROWS === 0 ? this.pause() : undefined;
+      },
       content: (file, base) => this.#eachShared(file, base, { start: 0, end: Infinity }, count),
     });
     return wanted;

@@ -34,7 +34,9 @@ export async function storePlan(dependencies: ReceiverDependencies, spool: Ino, 
 
 export async function loadPlan({ metadataStore }: ReceiverDependencies, spool: Ino): Promise<RestorePlan> {
   const pieces: Uint8Array[] = [];
-  for (let value; (value = await metadataStore.index.get(pieceKey(spool, pieces.length))) !== undefined;) {
+  for (;;) {
+    const value = await metadataStore.index.get(pieceKey(spool, pieces.length));
+    if (value === undefined) break;
     pieces.push(decodeBytes(value, 'xattr'));
   }
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), restorePlanSchema), Buffer.concat(pieces).toString());

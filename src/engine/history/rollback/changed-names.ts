@@ -104,8 +104,12 @@ export async function markChanges({ view, clock, since, pause }: ChangeSource, m
       await pause();
       if (left === undefined) continue;
       await marks.mark(parent, name);
-      if (left > 1) searched.set(ino, left - 1);
-      else if (searched.delete(ino) && searched.size === 0) return;
+      if (left > 1) {
+        searched.set(ino, left - 1);
+      } else {
+        const wasSearched = searched.delete(ino);
+        if (wasSearched && searched.size === 0) return;
+      }
     }
     searched.clear();
   };

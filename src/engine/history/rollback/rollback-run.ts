@@ -29,7 +29,8 @@ export async function ancestors(tree: Pick<MetadataTransaction, 'inode'>, ino: I
     row !== undefined && found.length < DIRECTORY_DEPTH_MAX;
     row = await tree.inode(row.parent)
   ) {
-    if (found.push(row.ino) > 0 && row.ino === ROOT_INO) break;
+    found.push(row.ino);
+    if (row.ino === ROOT_INO) break;
   }
   return found;
 }

@@ -180,8 +180,12 @@ class Differences {
       const left = this.#searched.get(entry.ino);
       if (left === undefined) continue;
       yield* this.#changed(entry, entry.type);
-      if (left > 1) this.#searched.set(entry.ino, left - 1);
-      else if (this.#searched.delete(entry.ino) && this.#searched.size === 0) return;
+      if (left > 1) {
+        this.#searched.set(entry.ino, left - 1);
+      } else {
+        const wasSearched = this.#searched.delete(entry.ino);
+        if (wasSearched && this.#searched.size === 0) return;
+      }
     }
     this.#searched.clear();
   }

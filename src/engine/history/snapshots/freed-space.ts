@@ -53,8 +53,12 @@ export async function freedBytesOf(
     if (usage?.state === 'plain' || needed > 0) return;
     const references = (left.get(blob) ?? referencesOf(await index.get(referencesKey(blob)))) - 1;
     left.delete(blob);
-    if (references === 0) freedBytes += (await locations.find(blob))?.bytes ?? 0;
-    else if (left.set(blob, references).size > FREED_BLOBS_MAX) left.delete(left.keys().next().value ?? blob);
+    if (references === 0) {
+      freedBytes += (await locations.find(blob))?.bytes ?? 0;
+    } else {
+      left.set(blob, references);
+      if (left.size > FREED_BLOBS_MAX) left.delete(left.keys().next().value ?? blob);
+    }
   };
 
   const listed = {

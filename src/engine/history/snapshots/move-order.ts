@@ -53,17 +53,17 @@ export class MoveOrder {
     for (const move of moves.byInode.values()) {
       await pause();
       let child: Ino | undefined;
-      for (
-        let at = move.from.parent;
-        !(await moves.survives(at));
-        [child, at] = [at, (await nameIn(moves.before, at)).parent]
-      ) {
+      let at = move.from.parent;
+      while (!(await moves.survives(at))) {
         const known = remains.get(at);
         const left = known ?? { moves: [], directories: [] };
         remains.set(at, left);
         if (child === undefined) left.moves.push(move);
         else left.directories.push(child);
         if (known !== undefined) break;
+        const { parent } = await nameIn(moves.before, at);
+        child = at;
+        at = parent;
       }
     }
   }
@@ -105,7 +105,8 @@ export class MoveOrder {
     const names = [last.name];
     for (let at = last.parent; at !== ROOT_INO;) {
       const { parent, name } = this.#names.get(at) ?? (await nameIn(this.moves.before, at));
-      if (names.push(name) > DIRECTORY_DEPTH_MAX) lostPath(last.parent);
+      names.push(name);
+      if (names.length > DIRECTORY_DEPTH_MAX) lostPath(last.parent);
       at = parent;
     }
     return names.reverse();

@@ -173,7 +173,8 @@ export class OldState {
 
   release(ino: Ino, handle: Handle): void {
     const handles = this.#open.get(ino)?.handles;
-    if (handles?.delete(handle) !== true) refuse('EBADF', `handle ${handle} is not open on inode ${ino}`);
+    if (handles?.has(handle) !== true) refuse('EBADF', `handle ${handle} is not open on inode ${ino}`);
+    handles.delete(handle);
     this.options.files.releaseReserved();
     if (handles.size === 0) this.#open.delete(ino);
   }

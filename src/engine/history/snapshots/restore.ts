@@ -528,7 +528,10 @@ export class Restore {
     } else if (copy?.ino !== ino) {
       await lock?.();
     }
-    if (isLast && this.#copies.delete(source.ino)) await copy?.lock?.();
+    if (isLast) {
+      const hadCopy = this.#copies.delete(source.ino);
+      if (hadCopy) await copy?.lock?.();
+    }
   }
 
   /** Gives a file one more name. Returns false if it cannot have this one, so that a copy is needed. */

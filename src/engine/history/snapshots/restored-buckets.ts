@@ -53,10 +53,8 @@ export function removeGrants(settings: Map<string, string>): string[] {
   const kept = policy === undefined ? undefined : denials(policy);
   if (kept === undefined) settings.delete(ACCESS_SETTINGS.policy);
   else settings.set(ACCESS_SETTINGS.policy, kept);
-  return [
-    ...(kept === policy ? [] : ['the Allow statements of its policy']),
-    ...(settings.delete(ACCESS_SETTINGS.acl) ? ['its ACL'] : []),
-  ];
+  const hadAcl = settings.delete(ACCESS_SETTINGS.acl);
+  return [...(kept === policy ? [] : ['the Allow statements of its policy']), ...(hadAcl ? ['its ACL'] : [])];
 }
 
 /** Returns the names of the settings in which two buckets differ. */
@@ -151,7 +149,8 @@ export class RestoredBuckets {
       leftOut.push(...removeGrants(settings).map((what) => `${what}, which may have been withdrawn since`));
     }
     settings.delete(ACCESS_SETTINGS.aclId);
-    if (settings.delete(ACCESS_SETTINGS.objectAcls)) {
+    const hadObjectAcls = settings.delete(ACCESS_SETTINGS.objectAcls);
+    if (hadObjectAcls) {
       leftOut.push('the ACLs of its objects, which ended with the deleted bucket');
     }
     const owner = (await this.#wasDeleted(saved.owner)) ? '' : saved.owner;

@@ -60,7 +60,11 @@ export class SavedFile {
 
   async read(offset: number, bytes: number): Promise<Fetched> {
     const range = { start: offset, end: Math.min(offset + bytes, this.row.size) };
-    if (offset === 0) this.#history.expectedOffset = this.#history.nearReads = this.#history.sequentialBytes = 0;
+    if (offset === 0) {
+      this.#history.sequentialBytes = 0;
+      this.#history.nearReads = 0;
+      this.#history.expectedOffset = 0;
+    }
     const pattern = noteRead(this.#history, offset, bytes);
     for (let tries = 1; ; tries++) {
       const mayBeOutdated = tries === 1 && this.#known !== undefined;

@@ -240,8 +240,13 @@ export class Files {
 
   #truncate(active: ActiveInode, size: number, caller: Caller, times: GivenTimes | 'now' | undefined): void {
     const writeBuffer = this.#options.writeBack.truncate(active, size);
-    if (times === 'now') writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.now();
-    else if (times !== undefined) this.#options.writeBack.date(active, times);
+    if (times === 'now') {
+      const now = this.#options.now();
+      writeBuffer.times.ctime = now;
+      writeBuffer.times.mtime = now;
+    } else if (times !== undefined) {
+      this.#options.writeBack.date(active, times);
+    }
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
   }
 

@@ -232,7 +232,11 @@ export class Ranges {
    */
   #changed(active: ActiveInode, caller: Caller): void {
     const writeBuffer = this.#options.writeBack.open(active);
-    if (caller.datesContent !== true) writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
+    if (caller.datesContent !== true) {
+      const now = this.#options.clock.now();
+      writeBuffer.times.ctime = now;
+      writeBuffer.times.mtime = now;
+    }
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
   }
 

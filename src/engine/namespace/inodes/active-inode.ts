@@ -138,7 +138,8 @@ export class ActiveInode {
   closed(file: OpenFile): void {
     const handles = this.handles as OpenFile[];
     if (file.writes && this.top === undefined) this.endVersion();
-    const last = must(handles.pop(), 'it was open');
+    const last = must(handles.at(-1), 'it was open');
+    handles.pop();
     if (last === file) return;
     handles[file.at] = last;
     last.at = file.at;

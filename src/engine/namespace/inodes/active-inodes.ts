@@ -108,7 +108,8 @@ export class ActiveInodes {
 
   /** Subtracts lookups, and returns true if the kernel no longer knows the inode. */
   forget(ino: Ino, count: number, delivered: boolean): boolean {
-    if (this.#lookups.add(ino, -count) > 0 || (!delivered && ino < this.#inheritedEnd)) return false;
+    const lookupsLeft = this.#lookups.add(ino, -count);
+    if (lookupsLeft > 0 || (!delivered && ino < this.#inheritedEnd)) return false;
     this.#ghosts.delete(ino);
     return true;
   }

@@ -50,7 +50,8 @@ export class LookupCounts {
       this.#slabs.push(new Uint8Array(SLAB_PAGES * PAGE_INODES));
       for (let place = first + SLAB_PAGES - 1; place >= first; place--) this.#free.push(place);
     }
-    const place = must(this.#free.pop(), 'there is one now');
+    const place = must(this.#free.at(-1), 'there is one now');
+    this.#free.pop();
     this.#places.set(pageOf(ino), place);
     return place;
   }

@@ -77,7 +77,8 @@ export class WriteBuffer {
   /** @param size the file's size below this buffer */
   constructor(memory: ChunkMemory, size: number, sinceMs: number) {
     this.#memory = memory;
-    this.size = this.#firstSize = size;
+    this.#firstSize = size;
+    this.size = size;
     this.sinceMs = sinceMs;
     this.ranges = new RangeMap((chunk, bytes) => {
       this.#displaced(chunk, bytes);

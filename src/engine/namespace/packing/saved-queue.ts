@@ -67,7 +67,8 @@ export class SavedQueue {
           extents.push(packedRow(row, data, bytes));
           bytes += data.length;
         }
-        if (done.push(key) >= PACK_EXTENTS_MAX && !(await flush())) return false;
+        done.push(key);
+        if (done.length >= PACK_EXTENTS_MAX && !(await flush())) return false;
       }
     }
     return flush();

@@ -37,7 +37,8 @@ export class DirectRange implements ObjectRange {
     start: number,
     private readonly end: number,
   ) {
-    this.#at = this.#reached = start;
+    this.#reached = start;
+    this.#at = start;
   }
 
   async fill(target: Uint8Array): Promise<void> {
@@ -76,7 +77,10 @@ export class DirectRange implements ObjectRange {
       const into = target.subarray(at - start, this.#at - start);
       if (part.kind === 'inline') into.set(part.data);
       else loads.push(this.#load(part, into));
-      if (this.#at === extentEnd) this.#unpin(this.#extents.shift());
+      if (this.#at === extentEnd) {
+        const finished = this.#extents.shift();
+        this.#unpin(finished);
+      }
     }
   }
 

@@ -30,7 +30,10 @@ export class LocatedRange implements PinnedRange {
     start: number,
     private readonly end: number,
   ) {
-    this.#kept = this.#last = this.#at = this.#reached = start;
+    this.#reached = start;
+    this.#at = start;
+    this.#last = start;
+    this.#kept = start;
   }
 
   next(bytesMax: number): Promise<Span> {
@@ -66,7 +69,10 @@ export class LocatedRange implements PinnedRange {
   }
 
   close(): Promise<void> {
-    return this.#planning.enqueue(() => this.#keepFrom((this.#at = Infinity)));
+    return this.#planning.enqueue(() => {
+      this.#at = Infinity;
+      return this.#keepFrom(Infinity);
+    });
   }
 
   /** Holes, inline data and small extents form one span, which reaches to the next large extent. */

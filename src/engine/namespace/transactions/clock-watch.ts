@@ -122,10 +122,12 @@ export class ClockWatch {
     const believedMs = this.#offsetMs === undefined ? shownMs : Math.floor(this.#offsetMs + elapsedMs);
     const day = dayOf(shownMs);
     const days = Math.abs(shownMs - believedMs) / DAY_MS;
-    if (
-      isGrave(shownMs - believedMs) ||
-      (days >= LEAP_DAYS_MIN && elapsedMs - (this.#leapMs ??= elapsedMs) < DOUBT_MS)
-    ) {
+    let isDoubted = isGrave(shownMs - believedMs);
+    if (!isDoubted && days >= LEAP_DAYS_MIN) {
+      this.#leapMs ??= elapsedMs;
+      isDoubted = elapsedMs - this.#leapMs < DOUBT_MS;
+    }
+    if (isDoubted) {
       const { first = day, last = day } = this.#misdated ?? {};
       if (shownMs < believedMs) this.#misdated = { first: Math.min(first, day), last: Math.max(last, day) };
       return { shownMs, believedMs };

@@ -76,7 +76,9 @@ export abstract class ReadOnlyTrees<Row> {
     let found: number | undefined;
     const climbed = repeat(() => {
       found = this.#rows.has(at) ? at : at === ROOT_INO ? 0 : cache.get(at);
-      if (found !== undefined || ++depth > DIRECTORY_DEPTH_MAX) return false;
+      if (found !== undefined) return false;
+      depth++;
+      if (depth > DIRECTORY_DEPTH_MAX) return false;
       return when(this.committed.inode(at), (row) => {
         at = row?.parent ?? 0;
         return row !== undefined;

@@ -56,8 +56,9 @@ export class RowSaver {
   /** Records that the transaction writes or deletes this row. */
   add(key: Uint8Array, valueBytes: number): void {
     const own = Buffer.from(key.buffer, key.byteOffset, key.length);
-    const { size } = this.#keys;
-    if (this.#keys.set(own.toString('latin1'), own).size > size) {
+    const keysBefore = this.#keys.size;
+    this.#keys.set(own.toString('latin1'), own);
+    if (this.#keys.size > keysBefore) {
       this.entryBytes += SAVED_ROW_BYTES + 3 * key.length + valueBytes;
     }
   }

@@ -434,7 +434,8 @@ export function grown(
   const draft = draftOf(row);
   draft.size += entries;
   draft.links += subdirectories;
-  draft.mtime = draft.ctime = now;
+  draft.ctime = now;
+  draft.mtime = now;
   draft.nextCookie = nextCookie;
   return draft;
 }

@@ -23,7 +23,8 @@ export async function descend(
   for (const name of names) {
     const entry = mirror === undefined ? await metadataStore.dirent(directory, name) : undefined;
     if (entry?.type !== S_IFDIR) break;
-    [directory, mirror] = [entry.ino, mirrors.get(entry.ino)?.directory];
+    directory = entry.ino;
+    mirror = mirrors.get(entry.ino)?.directory;
     depth++;
   }
   return { directory, depth, mirror };

@@ -172,7 +172,9 @@ export class WriteBack {
     if (caller.writesThrough === true) {
       this.#dateWrite(active, caller);
     } else if (caller.datesContent !== true && !writeBuffer.mtimeGiven) {
-      writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
+      const now = this.#options.clock.now();
+      writeBuffer.times.ctime = now;
+      writeBuffer.times.mtime = now;
     }
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
     for (const chunk of full) this.#stageWindow(active, writeBuffer, chunk);
@@ -385,7 +387,8 @@ export class WriteBack {
 
   /** Returns a write-back id that is unique across all epochs. */
   newWriteBackId(): number {
-    return makeBlobId(this.#options.epoch, this.#counter++);
+    const serial = this.#counter++;
+    return makeBlobId(this.#options.epoch, serial);
   }
 
   /**

@@ -128,7 +128,8 @@ export class Walks {
       pastPrefix(''),
     )) {
       next = key;
-      if (raised >= keys || visited++ >= CHANGE_STEP_ROWS) break;
+      if (raised >= keys || visited >= CHANGE_STEP_ROWS) break;
+      visited++;
       next = undefined;
       if (files?.has(row.ino) === false) continue;
       const names = key.replace(/\/$/, '').split('/');
@@ -227,6 +228,7 @@ export class Walks {
     this.#bySerial.delete(serial);
     if (files !== undefined) this.#searches--;
     const moves = this.#movesOf.get(directory);
-    if (moves?.delete(serial) === true && moves.size === 0) this.#movesOf.delete(directory);
+    const wasListed = moves?.delete(serial) === true;
+    if (wasListed && moves.size === 0) this.#movesOf.delete(directory);
   }
 }

@@ -58,7 +58,8 @@ export class Borrower {
     const { metadataStore, epoch, checkWritable } = this.dependencies;
     checkWritable();
     await metadataStore.index.durable();
-    return { borrower: this.link.peers.partition, serial: makeBlobId(epoch, this.#counter++), claims, returns };
+    const sequence = this.#counter++;
+    return { borrower: this.link.peers.partition, serial: makeBlobId(epoch, sequence), claims, returns };
   }
 
   /**
@@ -85,8 +86,13 @@ export class Borrower {
     const { classes, locations } = this.dependencies.metadataStore;
     const idKey = borrowedIdKey(origin.lender, origin.blob);
     const known = await change.get(idKey);
-    const local =
-      known === undefined ? FIRST_BORROWED + makeBlobId(this.dependencies.epoch, this.#counter++) : decodeNumber(known);
+    let local: number;
+    if (known === undefined) {
+      const sequence = this.#counter++;
+      local = FIRST_BORROWED + makeBlobId(this.dependencies.epoch, sequence);
+    } else {
+      local = decodeNumber(known);
+    }
     const stagedKey = stagedBlobKey(writeBackId, local);
     if ((await change.get(usedKey(local))) === undefined) {
       const storageClass = classes.numberOf(origin.className) ?? 0;

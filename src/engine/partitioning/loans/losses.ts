@@ -97,10 +97,8 @@ export class Losses {
     let most = 0;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock)) {
       for (const { key, value } of rows) {
-        const [blob, bad = []] = [
-          readable(this.dependencies, key, parseBlobKey),
-          readable(this.dependencies, value, decodeEndangered),
-        ];
+        const blob = readable(this.dependencies, key, parseBlobKey);
+        const bad = readable(this.dependencies, value, decodeEndangered) ?? [];
         if (
           blob !== undefined &&
           bad.length > most &&

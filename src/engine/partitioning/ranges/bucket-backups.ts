@@ -30,21 +30,23 @@ export async function backupsOf(
   all: readonly BackupScope[],
 ): Promise<BucketBackup[]> {
   const top = objects.buckets.get(name)?.directory;
-  const relation = async (path: readonly string[]): Promise<[holdsBucket: boolean, isInBucket: boolean]> => {
-    if (top === undefined) return [['', name].includes(path.join('/')), path[0] === name];
+  const relation = async (path: readonly string[]): Promise<{ holdsBucket: boolean; isInBucket: boolean }> => {
+    if (top === undefined) {
+      const directory = path.join('/');
+      return { holdsBucket: directory === '' || directory === name, isInBucket: path[0] === name };
+    }
     const row = await rowAt(metadataStore, path.map(toBytes)).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'ENOTDIR')) throw thrown;
       return undefined;
     });
-    if (row === undefined) return [false, false];
-    return [
-      (await ancestry(metadataStore, top)).includes(row.ino),
-      (await ancestry(metadataStore, row.ino)).includes(top),
-    ];
+    if (row === undefined) return { holdsBucket: false, isInBucket: false };
+    const aboveBucket = await ancestry(metadataStore, top);
+    const aboveBackup = await ancestry(metadataStore, row.ino);
+    return { holdsBucket: aboveBucket.includes(row.ino), isInBucket: aboveBackup.includes(top) };
   };
   const found: BucketBackup[] = [];
   for (const backup of all) {
-    const [holdsBucket, isInBucket] = await relation(backup.path);
+    const { holdsBucket, isInBucket } = await relation(backup.path);
     if (holdsBucket || isInBucket) found.push({ ...backup, holdsBucket, isInBucket });
   }
   return found;

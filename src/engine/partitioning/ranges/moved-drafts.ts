@@ -32,10 +32,9 @@ export async function sendDraft<T>(
   const extents: Extent[] = [];
   let bytes = 0;
   for await (const extent of row === undefined ? [] : reader.of(row)) {
-    if (
-      extents.push(extent) > MOVE_BATCH_RECORDS ||
-      (bytes += bytesOf({ kind: 'extent', extent })) > MOVE_BATCH_BYTES
-    ) {
+    extents.push(extent);
+    bytes += bytesOf({ kind: 'extent', extent });
+    if (extents.length > MOVE_BATCH_RECORDS || bytes > MOVE_BATCH_BYTES) {
       refuse('EAGAIN', 'the key has moved to another partition');
     }
   }

@@ -210,7 +210,8 @@ export class RecordStep {
     const { cursor } = this;
     const row = await this.#current();
     if (cursor.orphan !== 0) this.change.delete(orphanKey(cursor.orphan));
-    cursor.ino = cursor.orphan = 0;
+    cursor.orphan = 0;
+    cursor.ino = 0;
     return this.#described(row, inode);
   }
 

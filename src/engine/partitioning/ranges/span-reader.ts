@@ -111,7 +111,8 @@ export class SpanReader {
           bytes = 0;
         }
         bytes += bytesOf(record);
-        if (batch.push(record) % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
+        batch.push(record);
+        if (batch.length % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       }
     }
     yield batch;

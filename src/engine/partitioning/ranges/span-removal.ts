@@ -95,7 +95,8 @@ async function* removals(
   const open: { key: string; ino: Ino }[] = [];
   for await (const { key, row } of rows.entries()) {
     while (!key.startsWith(open.at(-1)?.key ?? '')) {
-      yield directoryRemoval(dependencies, top, span, must(open.pop(), 'a directory is open'));
+      const innermost = open.pop();
+      yield directoryRemoval(dependencies, top, span, must(innermost, 'a directory is open'));
     }
     if (isDirectory(row.mode)) open.push({ key, ino: row.ino });
     else yield (change) => removeEntry(dependencies, change, top, key.split('/'));
@@ -129,7 +130,8 @@ export async function removeSpan(dependencies: RangeDependencies, bucket: Bucket
     await dependencies.clock.yield();
   };
   for await (const removal of removals(dependencies, bucket, span)) {
-    if (waiting.push(removal) >= MOVE_REMOVALS) await step();
+    waiting.push(removal);
+    if (waiting.length >= MOVE_REMOVALS) await step();
   }
   while (waiting.length > 0) await step();
   await dependencies.objects.uploads.resume();

@@ -115,7 +115,8 @@ export class SpanRows {
     let count = 0;
     for (const items of [this.#walker.paths(this.span.start, this.span.end), this.escaped(), this.versions()]) {
       for await (const { key } of items) {
-        if (count++ % stride === 0) samples.push(key);
+        if (count % stride === 0) samples.push(key);
+        count++;
         if (samples.length > MIDDLE_SAMPLES) {
           samples = samples.filter((_, at) => at % 2 === 0);
           stride = 2 * stride;

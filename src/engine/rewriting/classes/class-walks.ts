@@ -181,8 +181,12 @@ export class WalkStep {
     const path: number[] = [];
     let found = top === ROOT_INO ? true : undefined;
     for (let at = directory; found === undefined;) {
-      if (at === top || at <= ROOT_INO || path.push(at) > DIRECTORY_DEPTH_MAX) found = at === top;
-      else found = this.#below.get(at);
+      if (at === top || at <= ROOT_INO) {
+        found = at === top;
+      } else {
+        path.push(at);
+        found = path.length > DIRECTORY_DEPTH_MAX ? false : this.#below.get(at);
+      }
       if (found === undefined) at = ((await this.#inode(at)) ?? (await this.#lastSaved(at)))?.parent ?? 0;
     }
     for (const ino of path) this.#below.set(ino, found);

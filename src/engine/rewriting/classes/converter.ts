@@ -128,7 +128,8 @@ class Pass {
           if (this.#batch.isFull && !this.#batch.has(user.extent.blob)) await this.#convertBatch();
           await this.#batch.add(user.extent.blob);
         }
-        if (this.#files.push(ino) >= CONVERT_EXTENTS_MAX) await this.#convertBatch();
+        this.#files.push(ino);
+        if (this.#files.length >= CONVERT_EXTENTS_MAX) await this.#convertBatch();
       }
     }
     await this.#convertBatch();
@@ -227,8 +228,13 @@ class Pass {
     const indifferent: BlobUser[] = [];
     for (const user of users) {
       const wanted = await this.#wantedBy(user.ino);
-      if (wanted === undefined) indifferent.push(user);
-      else if (groups.get(wanted)?.push(user) === undefined) groups.set(wanted, [user]);
+      if (wanted === undefined) {
+        indifferent.push(user);
+      } else {
+        const group = groups.get(wanted);
+        if (group === undefined) groups.set(wanted, [user]);
+        else group.push(user);
+      }
       await this.#count(1);
     }
     const covered = [...groups].map(([storageClass, group]) => ({

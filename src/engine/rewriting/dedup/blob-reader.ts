@@ -41,7 +41,9 @@ export class BlobReader {
     try {
       for (const next of [...[...batch].sort(([a], [b]) => a - b), undefined]) {
         const read = await ahead;
-        [buffer, other] = [other, buffer];
+        const previous = buffer;
+        buffer = other;
+        other = previous;
         ahead = next && this.#read(...next, buffer);
         // The next round of the loop throws a failure.
         ahead?.catch(ignoreFailure);

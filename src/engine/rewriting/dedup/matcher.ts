@@ -60,7 +60,9 @@ export class Matcher {
   async confirm({ blob, data, storageClass }: Hashed, proposed: readonly Copy[]): Promise<Copy[]> {
     const groups = new Map<BlobId, Copy[]>();
     for (const copy of proposed) {
-      if (groups.get(copy.blob)?.push(copy) === undefined) groups.set(copy.blob, [copy]);
+      const group = groups.get(copy.blob);
+      if (group === undefined) groups.set(copy.blob, [copy]);
+      else group.push(copy);
     }
     const confirmed: Copy[] = [];
     for (const [original, copies] of groups) {

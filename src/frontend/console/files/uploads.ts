@@ -138,7 +138,8 @@ export class Uploads {
 
   /** Ends an upload at once, and closes its draft after the call in progress. It never rejects. */
   async #drop(upload: Upload): Promise<void> {
-    if (!this.#all.delete(upload.id)) return;
+    const wasOpen = this.#all.delete(upload.id);
+    if (!wasOpen) return;
     upload.cancelExpiry?.();
     await this.#counted(upload.lock.enqueue(() => upload.draft.close()));
   }

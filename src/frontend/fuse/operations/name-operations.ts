@@ -84,7 +84,9 @@ export function invalidateOnFailure<T>(
   if (!(change instanceof Promise)) return change;
   return change.catch(async (thrown: unknown) => {
     const mayBeMade = isErrno(thrown, 'EROFS') || isErrno(thrown, 'EIO') || isErrno(thrown, 'ENOSPC');
-    if (mayBeMade && (wasMade === undefined || context.expiresNames() || (await wasMade().catch(orElse(false))))) {
+    if (!mayBeMade) throw thrown;
+    const dropsNames = wasMade === undefined || context.expiresNames() || (await wasMade().catch(orElse(false)));
+    if (dropsNames) {
       for (const [parent, name] of names) context.dropName(parent, name);
     }
     throw thrown;

@@ -52,12 +52,16 @@ export class Interrupts {
 
   /** Records that the request has finished. */
   done(request: Request): void {
-    if (this.#requests.delete(request) && this.#requests.size === 0) this.#cancel?.();
+    const wasWatched = this.#requests.delete(request);
+    if (wasWatched && this.#requests.size === 0) this.#cancel?.();
   }
 
   async #check(): Promise<void> {
     for (const request of [...this.#requests]) {
-      if ((await this.dying(request.pid)) && this.#requests.delete(request)) this.giveUp(request);
+      if (await this.dying(request.pid)) {
+        const wasWatched = this.#requests.delete(request);
+        if (wasWatched) this.giveUp(request);
+      }
     }
     this.#cancel?.();
     if (this.#requests.size > 0) {

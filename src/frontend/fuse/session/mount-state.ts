@@ -172,7 +172,10 @@ export class MountState {
     this.#table.remove(place);
     this.#places.delete(handle);
     this.#inodes.delete(handle);
-    if (this.#surplus.size > 0 && !this.#surplus.delete(handle)) this.#fill();
+    if (this.#surplus.size > 0) {
+      const wasSurplus = this.#surplus.delete(handle);
+      if (!wasSurplus) this.#fill();
+    }
   }
 
   /** Moves one surplus handle into the row that has just become free. */

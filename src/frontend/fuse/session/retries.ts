@@ -107,8 +107,15 @@ export class Retries {
       throw thrown;
     }
     const releases = this.#retries.get(thread)?.releases;
-    if (releases === undefined) await this.#release(release);
-    else if (releases.push(release) > HOLDS_MAX) await this.#release(releases.shift());
+    if (releases === undefined) {
+      await this.#release(release);
+      return true;
+    }
+    releases.push(release);
+    if (releases.length > HOLDS_MAX) {
+      const oldest = releases.shift();
+      await this.#release(oldest);
+    }
     return true;
   }
 

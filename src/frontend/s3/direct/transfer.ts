@@ -204,7 +204,8 @@ export class Transfer {
         }
         const data = await must(pieces[0]?.filled, 'a span is being fetched');
         for (let done = 0; done < data.length; done += RELAYED_BYTES) yield data.subarray(done, done + RELAYED_BYTES);
-        buffers.give(must(pieces.shift(), 'it is still there').buffer);
+        const relayed = pieces.shift();
+        buffers.give(must(relayed, 'it is still there').buffer);
       }
     } finally {
       for (const { buffer, filled } of pieces) {

@@ -57,7 +57,8 @@ export class Encrypter {
   /** Writes the chunk that has been started. */
   async end(): Promise<void> {
     if (this.#filled === 0) return;
-    const sealed = this.key.seal(this.#chunk.subarray(0, this.#filled), contextOf(this.part, this.#chunks++));
+    const chunkIndex = this.#chunks++;
+    const sealed = this.key.seal(this.#chunk.subarray(0, this.#filled), contextOf(this.part, chunkIndex));
     this.#filled = 0;
     await this.draft.write(sealed);
   }

@@ -101,7 +101,9 @@ export class FormReader implements Source {
     this.#input = input.subarray(piece.length);
     // The parser has stopped if it has not taken the earlier pieces. Before the file, that is a fault of the form.
     if (this.parser.writableLength > 0 && this.#state !== 'after') throw new S3Error('MalformedPOSTRequest');
-    if (this.#state !== 'file' && (this.#otherBytes += piece.length) > FORM_BYTES_MAX) {
+    const isOutsideFile = this.#state !== 'file';
+    if (isOutsideFile) this.#otherBytes += piece.length;
+    if (isOutsideFile && this.#otherBytes > FORM_BYTES_MAX) {
       throw new S3Error(
         'MaxPostPreDataLengthExceededError',
         `A form may have ${FORM_BYTES_MAX} bytes besides its file.`,

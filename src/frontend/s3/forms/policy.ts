@@ -93,7 +93,8 @@ export function checkPolicy(fields: ReadonlyMap<string, string>, nowSeconds: num
   const covered = new Set<string>();
   for (const condition of parsed) {
     if ('min' in condition) {
-      [min, max] = [Math.max(min, condition.min), Math.min(max, condition.max)];
+      min = Math.max(min, condition.min);
+      max = Math.min(max, condition.max);
       continue;
     }
     const { operator, field, value } = condition;

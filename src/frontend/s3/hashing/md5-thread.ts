@@ -85,7 +85,8 @@ export class Md5Thread {
         return digest.toString('hex');
       },
       close: () => {
-        if (this.#streams.delete(stream) && stream.unsentBytes > 0) void this.#sendSoon();
+        const wasOpen = this.#streams.delete(stream);
+        if (wasOpen && stream.unsentBytes > 0) void this.#sendSoon();
       },
     };
   }
@@ -142,7 +143,9 @@ export class Md5Thread {
       this.#freed = end;
       if (end < this.#filled) return;
       // Starting again at the front keeps the used part of the ring small enough for the processor's cache.
-      this.#freed = this.#sent = this.#filled = 0;
+      this.#filled = 0;
+      this.#sent = 0;
+      this.#freed = 0;
       this.#ring = undefined;
       this.options.rings.give(ring);
     });

@@ -135,7 +135,8 @@ export class Connection {
   /** Notes that the current request has a verified signature. The connection is not evicted until the request ends. */
   verify(key: string): void {
     const first = !this.verified;
-    this.verified = this.#busy = true;
+    this.#busy = true;
+    this.verified = true;
     if (first || this.#chargedBytes > this.#freedBytes) this.registry.weigh(this);
     this.registry.classify(this);
     if (!this.registry.assign(this, key)) this.ending = true;
@@ -147,7 +148,8 @@ export class Connection {
    */
   ignoreInput(): void {
     if (this.inputIgnored) return;
-    this.inputIgnored = this.ending = true;
+    this.ending = true;
+    this.inputIgnored = true;
     let bytes = 0;
     this.socket.removeAllListeners('data').on('data', ({ length }: Buffer) => {
       bytes += length;
@@ -161,7 +163,8 @@ export class Connection {
    * Passes all further input to `receive` in place of the parser, and ends the connection with the current response.
    */
   divertInput(receive: (data: Buffer) => void): void {
-    this.inputIgnored = this.ending = true;
+    this.ending = true;
+    this.inputIgnored = true;
     this.socket
       .removeAllListeners('data')
       .on('data', receive)
@@ -210,7 +213,8 @@ export class Connection {
 
   /** Stops the timeout of a connection without a request, until `allow` is called. */
   suspendTimeout(): void {
-    this.#leftMs = this.#idleAtBytes = Infinity;
+    this.#idleAtBytes = Infinity;
+    this.#leftMs = Infinity;
   }
 
   /**
@@ -259,7 +263,8 @@ export class Connection {
   }
 
   #finish(chargedBytes: number): void {
-    this.#busy = this.streaming = false;
+    this.streaming = false;
+    this.#busy = false;
     const wasCharged = this.#chargedBytes > this.#freedBytes;
     // The bytes that an unverified client has sent since the request began may belong to its next one.
     this.#freedBytes = this.verified ? this.#chargedBytes : chargedBytes;

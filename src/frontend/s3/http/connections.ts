@@ -291,7 +291,8 @@ export class Connections implements Registry {
     const rank = neighbours.unverified.size;
     if (rank === before) return;
     const left = this.#ranks.get(before);
-    if (left?.delete(neighbours) === true && left.size === 0) this.#ranks.delete(before);
+    const wasRanked = left?.delete(neighbours) === true;
+    if (wasRanked && left.size === 0) this.#ranks.delete(before);
     if (rank > 0) this.#ranks.set(rank, (this.#ranks.get(rank) ?? new Set<Population>()).add(neighbours));
     // A rank changes by one, so a group that was alone at the top is still there.
     if (rank > this.#topRank || !this.#ranks.has(this.#topRank)) this.#topRank = rank;
@@ -343,7 +344,8 @@ export class Connections implements Registry {
     let left = this.#accepted ? 1 : TIMEOUTS_AT_A_TIME;
     this.#accepted = false;
     for (const entry of this.#overdue) {
-      if (left-- === 0) break;
+      if (left === 0) break;
+      left--;
       this.#overdue.delete(entry);
       if (entry.connection.timeOut()) this.#refusals.timeout++;
     }

@@ -108,7 +108,8 @@ export class Incoming implements Source {
 
   /** Drops the rest of the body. Returns false if it has not ended in time. */
   async discard(): Promise<boolean> {
-    this.#discarding = this.connection.streaming = true;
+    this.connection.streaming = true;
+    this.#discarding = true;
     this.#queue = [];
     if (this.#ended) return true;
     this.#flow();

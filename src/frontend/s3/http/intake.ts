@@ -28,7 +28,9 @@ function parseUnverified(connection: Connection, parse: Parse, data: Buffer): Bu
   let at = 0;
   // Node must get no data while it has paused the socket.
   while (at < data.length && !connection.verified && parses(connection) && !connection.socket.isPaused()) {
-    const slice = data.subarray(at, (at += connection.inStreamedBody ? BODY_SLICE_BYTES : HEADER_SLICE_BYTES));
+    const sliceBytes = connection.inStreamedBody ? BODY_SLICE_BYTES : HEADER_SLICE_BYTES;
+    const slice = data.subarray(at, at + sliceBytes);
+    at += sliceBytes;
     parse(slice);
     if (!connection.inStreamedBody) connection.charge(memoryOf(slice));
   }

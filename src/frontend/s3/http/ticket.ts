@@ -50,7 +50,8 @@ export class Ticket {
     const { admission, connection } = this;
     if (keyId !== undefined) this.verify(keyId);
     admission.enter(this.group, this.#key);
-    this.#admitted = connection.streaming = true;
+    connection.streaming = true;
+    this.#admitted = true;
     connection.allow(STALL_MS);
     const slots = admission.slotsFor(request, bytes);
     return slots === undefined ? admission.scheduler.take(this.#key) : this.#takeSlot(slots);

@@ -77,7 +77,8 @@ export async function listBuckets(call: Call): Promise<S3Response> {
   const shown = await shownBuckets(call);
   const user = identity?.user.name ?? '';
   const limit = integerOf(query, 'max-buckets', 1, PAGE_BUCKETS_MAX) ?? PAGE_BUCKETS_MAX;
-  const [prefix, token = ''] = [query.get('prefix'), query.get('continuation-token')];
+  const prefix = query.get('prefix');
+  const token = query.get('continuation-token') ?? '';
   const after = bucketOfToken(token);
   if (after === undefined) throw invalidArgument('continuation-token', token, 'is not from this server');
   const inRegion = (query.get('bucket-region') ?? region) === region ? shown : [];

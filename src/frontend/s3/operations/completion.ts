@@ -59,7 +59,8 @@ async function readList({ request, clock }: BucketCall): Promise<ListedPart[]> {
   for (const child of document.only('Part').children) {
     const part = listedPart(child);
     if (part.number <= (listed.at(-1)?.number ?? 0)) throw new S3Error('InvalidPartOrder');
-    if (listed.push(part) % PARTS_AT_A_TIME === 0) await clock.yield();
+    listed.push(part);
+    if (listed.length % PARTS_AT_A_TIME === 0) await clock.yield();
   }
   if (listed.length === 0) throw new S3Error('MalformedXML', 'The request must list at least one part.');
   return listed;
@@ -121,7 +122,8 @@ async function plainParts(
 ): Promise<Part[]> {
   const parts: Part[] = [];
   for (const part of stored) {
-    if (parts.push(plainPart(part, key)) % (8 * PARTS_AT_A_TIME) === 0) await clock.yield();
+    parts.push(plainPart(part, key));
+    if (parts.length % (8 * PARTS_AT_A_TIME) === 0) await clock.yield();
   }
   return parts;
 }

@@ -143,7 +143,8 @@ export async function deleteObjects(call: BucketCall): Promise<S3Response> {
     throw new S3Error('AccessDenied');
   }
   const results = deletions.map(({ key, versionId }, at) => {
-    const [name, outcome = ''] = [element('Key', key) + element('VersionId', versionId), outcomes[at]];
+    const name = element('Key', key) + element('VersionId', versionId);
+    const outcome = outcomes[at] ?? '';
     if (outcome instanceof S3Error) {
       return group('Error', name, element('Code', outcome.s3Code), element('Message', outcome.message));
     }

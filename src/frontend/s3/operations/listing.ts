@@ -131,7 +131,8 @@ function versionXml(page: Page, item: ListedVersion, owner: string, timeText: (t
 export async function listObjectVersions(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const page = new Page(call);
-  const [marker = '', versionMarker = ''] = [request.query.get('key-marker'), request.query.get('version-id-marker')];
+  const marker = request.query.get('key-marker') ?? '';
+  const versionMarker = request.query.get('version-id-marker') ?? '';
   if (versionMarker !== '' && marker === '') {
     throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
   }

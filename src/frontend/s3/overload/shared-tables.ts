@@ -171,7 +171,10 @@ export class WorkerTables extends SharedTables implements LoadTables {
           // A full set drops its smallest count, which only this worker then knows until that count changes again.
           const fingerprint = fingerprintOf(name);
           const at = findOrLowest(cells, setOf(worker, fingerprint), fingerprint);
-          if (cells[at] !== fingerprint) [cells[at + 1], cells[at]] = [0, fingerprint];
+          if (cells[at] !== fingerprint) {
+            cells[at + 1] = 0;
+            cells[at] = fingerprint;
+          }
           cells[at + 1] = own.get(name);
         }
       },
@@ -192,7 +195,8 @@ export class WorkerTables extends SharedTables implements LoadTables {
       set(name, dueMs) {
         const fingerprint = fingerprintOf(name);
         const at = findOrLowest(cells, setOf(fingerprint), fingerprint);
-        [cells[at], cells[at + 1]] = [fingerprint, dueMs];
+        cells[at] = fingerprint;
+        cells[at + 1] = dueMs;
       },
     };
   }

@@ -24,7 +24,8 @@ export class Slots {
   /** Withdraws a request that was not granted. */
   cancel(key: string, granted: () => void): void {
     const queue = this.#waiting.get(key);
-    if (queue?.delete(granted) === true && queue.size === 0) this.#waiting.delete(key);
+    const wasWaiting = queue?.delete(granted) === true;
+    if (wasWaiting && queue.size === 0) this.#waiting.delete(key);
   }
 
   release(key: string): void {

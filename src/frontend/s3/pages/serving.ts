@@ -65,7 +65,8 @@ export async function servePage(context: Context, request: S3Request): Promise<S
   const website = requiredWebsite(call.bucket);
   const redirect = redirectByRule(request, website);
   if (redirect !== undefined) return redirect;
-  const [{ key }, index = ''] = [request, website.IndexDocument?.Suffix];
+  const { key } = request;
+  const index = website.IndexDocument?.Suffix ?? '';
   const isFolder = key === '' || key.endsWith('/');
   const page = await read(call, isFolder ? key + index : key, OF_PAGE);
   if (!(page instanceof Error)) return page;

@@ -30,7 +30,9 @@ export function matchesWildcards(pattern: readonly Piece[], text: string, budget
   let afterStar = -1;
   let starEnd = 0;
   let matched = false;
-  while (!matched && --steps >= 0) {
+  while (!matched) {
+    steps--;
+    if (steps < 0) break;
     const piece = index < pattern.length ? pattern[index++] : undefined;
     if (typeof piece === 'string') {
       const limit = Math.min(piece.length, text.length - at);
@@ -51,7 +53,8 @@ export function matchesWildcards(pattern: readonly Piece[], text: string, budget
       continue;
     }
     if (afterStar < 0 || starEnd >= text.length) break;
-    at = starEnd = nextCharacter(text, starEnd);
+    starEnd = nextCharacter(text, starEnd);
+    at = starEnd;
     index = afterStar;
   }
   budget.stepsLeft = steps;

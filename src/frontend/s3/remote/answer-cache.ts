@@ -83,13 +83,15 @@ export class AnswerCache {
 
   #copyOf(content: Buffer): Buffer {
     this.#contents ??= Buffer.allocUnsafeSlow(ANSWERS_BYTES_MAX);
-    const copy = this.#contents.subarray(this.#contentBytes, (this.#contentBytes += content.length));
+    const copy = this.#contents.subarray(this.#contentBytes, this.#contentBytes + content.length);
+    this.#contentBytes += content.length;
     copy.set(content);
     return copy;
   }
 
   #clear(): void {
     if (this.#bytes > 0) this.#answers.clear();
-    this.#bytes = this.#contentBytes = 0;
+    this.#contentBytes = 0;
+    this.#bytes = 0;
   }
 }

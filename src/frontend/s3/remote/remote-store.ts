@@ -56,7 +56,10 @@ async function rechecking(
   for (let attempt = 0; attempt < RECHECKS_MAX; attempt++) {
     const result: Rechecked = await change(approved);
     if (typeof result === 'boolean') return result;
-    check?.((approved = result));
+    if (check !== undefined) {
+      approved = result;
+      check(result);
+    }
   }
   return refuse('EAGAIN', 'other requests keep changing the object');
 }
@@ -286,7 +289,8 @@ export class RemoteStore implements ServedStore {
       throw error;
     }
     return () => {
-      if (this.#listeners.delete(handle)) this.#channel.notify('release', handle);
+      const wasListening = this.#listeners.delete(handle);
+      if (wasListening) this.#channel.notify('release', handle);
     };
   }
 

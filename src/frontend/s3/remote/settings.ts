@@ -67,7 +67,9 @@ export class SettingsFeed {
       const sent = this.#sent.get(table) ?? new Map<string, object>();
       this.#sent.set(table, sent);
       for (const name of sent.keys()) {
-        if (!present.has(name) && sent.delete(name)) rows.push([table, name, undefined]);
+        if (present.has(name)) continue;
+        sent.delete(name);
+        rows.push([table, name, undefined]);
       }
       for (const [name, row] of present) {
         if (sent.get(name) === row || rows.length >= rowsMax) continue;

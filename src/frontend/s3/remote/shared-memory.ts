@@ -56,7 +56,8 @@ export class SlabAllocator implements BufferMemory {
         unused.push(Buffer.from(slab, at * bytes, bytes));
       }
     }
-    const buffer = must(unused.pop(), 'a slab has a buffer');
+    const buffer = must(unused.at(-1), 'a slab has a buffer');
+    unused.pop();
     this.slabs.prepare?.(buffer);
     return buffer;
   }

@@ -107,11 +107,9 @@ function assumeOwnRights(call: StsCall): string {
 
 function assumeRole(call: StsCall): string {
   const { query, notes } = call.request;
-  const [name, session = '', externalId] = [
-    roleNamedBy(query.get('RoleArn') ?? ''),
-    query.get('RoleSessionName'),
-    query.get('ExternalId'),
-  ];
+  const name = roleNamedBy(query.get('RoleArn') ?? '');
+  const session = query.get('RoleSessionName') ?? '';
+  const externalId = query.get('ExternalId');
   // A deleted role of this pool, or a mistake in the ARN of one, must not yield the user's rights, which may be wider.
   const meansRole =
     name !== undefined || call.accounts.role(query.get('RoleArn')?.split('/').at(-1) ?? '') !== undefined;

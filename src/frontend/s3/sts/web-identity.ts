@@ -107,7 +107,8 @@ function authorise(
 export async function assumeRoleWithWebIdentity(context: Context, request: S3Request): Promise<string> {
   const { accounts, clock, random } = context;
   const { query, notes } = request;
-  const [roleName, sessionName = ''] = [wantedRole(query.get('RoleArn')), query.get('RoleSessionName')];
+  const roleName = wantedRole(query.get('RoleArn'));
+  const sessionName = query.get('RoleSessionName') ?? '';
   if (roleName !== undefined && !SESSION_NAME.test(sessionName)) {
     throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
   }

@@ -99,7 +99,9 @@ export class WorkerProcess {
     channel.serve(this.#calls());
     this.#host = new StoreHost({ ...options, channel, slabs });
     const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
-      if (this.#checksLeft-- === 0) this.#kill('it did not respond');
+      const isOverdue = this.#checksLeft === 0;
+      this.#checksLeft--;
+      if (isOverdue) this.#kill('it did not respond');
     });
     const drained = messages.listen((message) => {
       this.#checksLeft = SILENT_CHECKS_MAX;

@@ -183,7 +183,8 @@ class WorkerServer implements S3Server {
       this.#processes.delete(number);
       this.#tables.clear(number);
       addBytes(this.#lost, worker.bytesInFlight);
-      if (!this.#serving.delete(worker) || this.#closed !== undefined) return;
+      const wasServing = this.#serving.delete(worker);
+      if (!wasServing || this.#closed !== undefined) return;
       options.log('error', `an S3 worker has ended (${cause}): its requests have failed, and another takes its place`, {
         pid: worker.pid,
       });

@@ -54,7 +54,10 @@ export class Overlay {
       }
       const [key, value] = mine.value;
       if (value !== null) merged.push({ key, value });
-      if (order === 0 && ++hidden >= HIDDEN_ROWS_MIN) lastHidden = key;
+      if (order === 0) {
+        hidden++;
+        if (hidden >= HIDDEN_ROWS_MIN) lastHidden = key;
+      }
       mine = own.next();
     }
     if (lastHidden !== undefined) this.#hidden = { start: Buffer.from(start), end: keyAfter(lastHidden) };

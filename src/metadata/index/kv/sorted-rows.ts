@@ -97,7 +97,8 @@ export class SortedRows<V> {
     this.#size++;
     if (run.keys.length > RUN_KEYS_MAX) {
       const half = run.keys.length >>> 1;
-      this.#runs.splice(index + 1, 0, { keys: run.keys.splice(half), values: run.values.splice(half) });
+      const upperHalf = { keys: run.keys.splice(half), values: run.values.splice(half) };
+      this.#runs.splice(index + 1, 0, upperHalf);
     }
     return undefined;
   }

@@ -44,21 +44,28 @@ function openVerified(path: string, options: Database.Options, encrypted: boolea
   return open(path, options);
 }
 
-/**
- * The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating
- * error.
- */
+/** The library reports a missing directory as a TypeError without a code. */
+function isMissingDirectory(error: unknown): error is TypeError {
+  return error instanceof TypeError && error.message.includes('the directory does not exist');
+}
+
+/** The ways in which the library's native module fails to load share no code. */
+function isLoadFailure(error: unknown): error is Error {
+  return (
+    error instanceof Error &&
+    /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message)
+  );
+}
+
+/** A missing directory means that a disk has gone, which is an operating error. */
 function connect(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   try {
     return openVerified(path, options, encrypted);
   } catch (error) {
-    if (error instanceof TypeError && error.message.includes('the directory does not exist')) {
+    if (isMissingDirectory(error)) {
       throw new OperatingError('EIO', error.message, { path, cause: error });
     }
-    if (
-      error instanceof Error &&
-      /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message)
-    ) {
+    if (isLoadFailure(error)) {
       throw loadFailure('SQLite', error);
     }
     throw error;

@@ -144,11 +144,17 @@ export class ReplicaThread {
   }
 }
 
+/**
+ * If a thread cannot start for lack of descriptors, only its error message shows that, or the message of a native
+ * module that failed to load.
+ */
+function lacksDescriptors({ message, cause }: Error): boolean {
+  return /EMFILE|ENFILE|too many open files/i.test(`${message} ${String(cause)}`);
+}
+
 function ended(why: Error, detail: ErrorDetail): Error {
-  const { message, cause } = why;
+  const { message } = why;
   if (isBug(why)) return why;
-  // If a thread cannot start for lack of descriptors, only its error message shows that, or the message of a native
-  // module that failed to load.
-  const code = /EMFILE|ENFILE|too many open files/i.test(`${message} ${String(cause)}`) ? 'EMFILE' : 'EIO';
+  const code = lacksDescriptors(why) ? 'EMFILE' : 'EIO';
   return new OperatingError(code, `a replica's thread ended: ${message}`, { ...detail, cause: why });
 }

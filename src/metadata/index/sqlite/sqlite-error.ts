@@ -31,7 +31,7 @@ export function isDamage(thrown: unknown): boolean {
 
 /**
  * A flipped bit in the header or in the stored schema can leave a file that SQLite opens, and on which our statements
- * make no sense.
+ * make no sense. SQLite has only its generic code for that, so the message decides.
  */
 function hasDamagedSchema(thrown: unknown): boolean {
   return (

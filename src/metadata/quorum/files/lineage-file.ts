@@ -50,7 +50,9 @@ export async function readLineage(directory: Pick<Disk, 'open'>, identity: Voter
         const slot = await readSlot(file, index, identity);
         if (slot !== undefined) intact.push(slot);
       } catch (error) {
-        if (!isErrno(error, 'EIO') || ++readErrors === 2) throw error;
+        if (!isErrno(error, 'EIO')) throw error;
+        readErrors++;
+        if (readErrors === 2) throw error;
       }
     }
     return { exists: true, current: intact.sort((a, b) => b.sequence - a.sequence)[0], intactSlots: intact.length };

@@ -283,7 +283,8 @@ export class VoterWriter {
     this.#first ??= id;
     this.#offset = BLOCK_BYTES;
     if (old !== undefined) await closeQuietly(old);
-    this.#blank = this.#allocated = spare === undefined ? 0 : await file.size();
+    this.#allocated = spare === undefined ? 0 : await file.size();
+    this.#blank = this.#allocated;
     await this.#allocate(file, BLOCK_BYTES);
     await file.write(0, [encodeLogHeader(identity, this.#header)]);
   }

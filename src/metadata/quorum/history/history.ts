@@ -93,7 +93,10 @@ export class History {
     if (this.#batchBytes < REPLICA_BATCH_BYTES) return;
     this.#batchBytes = 0;
     this.#batchEnds.push(this.#head.position);
-    if (this.#batchEnds.length > BATCHES_MAX) this.#batchesStart = must(this.#batchEnds.shift(), 'there are some');
+    if (this.#batchEnds.length > BATCHES_MAX) {
+      const oldestEnd = this.#batchEnds.shift();
+      this.#batchesStart = must(oldestEnd, 'there are some');
+    }
   }
 
   /**
