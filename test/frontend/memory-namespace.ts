@@ -156,7 +156,8 @@ export class MemoryNamespace implements Namespace {
 
   #enter(parent: Node, name: string, node: Node): void {
     parent.entries.delete(name);
-    parent.entries.set(name, { ino: node.ino, position: this.#nextPosition++ });
+    const position = this.#nextPosition++;
+    parent.entries.set(name, { ino: node.ino, position });
     node.parent = parent.ino;
     this.#touch(parent, true);
   }
@@ -166,7 +167,8 @@ export class MemoryNamespace implements Namespace {
     if (parent.links === 0) fail('ENOENT');
     if (parent.entries.has(name)) fail('EEXIST');
     const umask = (mode & S_IFMT) === S_IFLNK ? 0 : (caller.umask ?? 0);
-    const node = this.#make(this.#nextIno++, mode & ~umask, caller);
+    const newIno = this.#nextIno++;
+    const node = this.#make(newIno, mode & ~umask, caller);
     if ((parent.mode & S_ISGID) !== 0) {
       node.gid = parent.gid;
       if ((mode & S_IFMT) === S_IFDIR) node.mode |= S_ISGID;
@@ -324,7 +326,8 @@ export class MemoryNamespace implements Namespace {
     const parent = this.#directory(newParent);
     if ((node.mode & S_IFMT) === S_IFDIR) fail('EPERM');
     if (parent.entries.has(newName)) fail('EEXIST');
-    parent.entries.set(newName, { ino, position: this.#nextPosition++ });
+    const position = this.#nextPosition++;
+    parent.entries.set(newName, { ino, position });
     this.#touch(parent, true);
     node.links++;
     this.#touch(node, false);
@@ -416,7 +419,8 @@ export class MemoryNamespace implements Namespace {
     caller: Caller,
   ): Promise<{ attributes: Attributes; handle: Handle }> {
     this.#directory(parent);
-    const node = this.#make(this.#nextIno++, S_IFREG | (mode & 0o7777 & ~(caller.umask ?? 0)), caller);
+    const newIno = this.#nextIno++;
+    const node = this.#make(newIno, S_IFREG | (mode & 0o7777 & ~(caller.umask ?? 0)), caller);
     node.links = 0;
     return { attributes: this.#known(node), handle: this.#handle(node) };
   }
@@ -498,7 +502,8 @@ export class MemoryNamespace implements Namespace {
 
   async removexattr(ino: Ino, name: string): Promise<void> {
     const node = this.#node(ino);
-    if (!node.xattrs.delete(name)) fail('ENODATA');
+    const existed = node.xattrs.delete(name);
+    if (!existed) fail('ENODATA');
     this.#touch(node, false);
   }
 

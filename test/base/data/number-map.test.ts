@@ -27,8 +27,10 @@ t.test('what a Map holds, in its order', async (t) => {
       } else if (dice < 500) {
         map.set(key, `${step}`);
         model.set(key, `${step}`);
-      } else if (map.delete(key) !== model.delete(key)) {
-        return `seed ${seed}, step ${step}: delete`;
+      } else {
+        const wasInMap = map.delete(key);
+        const wasInModel = model.delete(key);
+        if (wasInMap !== wasInModel) return `seed ${seed}, step ${step}: delete`;
       }
       const other = random.below(range) * factor;
       if (map.get(other) !== model.get(other) || map.has(other) !== model.has(other)) {

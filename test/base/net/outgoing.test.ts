@@ -117,8 +117,8 @@ const get = async (url: string): Promise<string> => String(await readBody(await 
 
 t.test('a proxy may use TLS, refuse or hang', async (t) => {
   const url = `https://${HOST}:${systemPort}`;
-  env.HTTPS_PROXY =
-    env.http_proxy = `https://${LOGIN}@127.0.0.1:${await listen(t, asProxy(createSecureServer(system)))}`;
+  env.http_proxy = `https://${LOGIN}@127.0.0.1:${await listen(t, asProxy(createSecureServer(system)))}`;
+  env.HTTPS_PROXY = env.http_proxy;
   t.same([await get(url), await get(`http://${HOST}:${plainPort}`)], ['{}', '{}']);
   env.HTTPS_PROXY = proxy.replace('ann', 'bob');
   await t.rejects(get(url), /^the proxy [\d.:]+ opened no tunnel: .* 407$/);

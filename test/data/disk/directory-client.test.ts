@@ -146,7 +146,10 @@ t.test('a large directory is read once for all pages and prefixes', async (t) =>
       .match(/.{12}/g) ?? ([] as string[]);
   const calls = { names: 0, size: 0 };
   const held = {
-    names: async () => (calls.names++, names),
+    names: async () => {
+      calls.names++;
+      return names;
+    },
     stat: async () => ({ bytes: ++calls.size }),
     checkReadable: async () => undefined,
   };

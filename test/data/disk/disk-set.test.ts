@@ -217,21 +217,22 @@ void t.test('disks that take no writes any more are read while too few others ca
   const takesNoWrites = new OperatingError('EROFS', 'read-only file system');
   for (const medium of media) medium.failNext('unlink', 'EROFS', Infinity);
   set.reportFailure(1, takesNoWrites);
-  t.same(changes.splice(0), ['1 out EROFS'], 'the others are enough');
+  const takeChanges = (): string[] => changes.splice(0);
+  t.same(takeChanges(), ['1 out EROFS'], 'the others are enough');
   await clock.advance(5000);
-  t.same(changes.splice(0), []);
+  t.same(takeChanges(), []);
   const disk = set.disk(2);
   set.reportFailure(2, takesNoWrites);
-  t.same(changes.splice(0), ['2 out EROFS', '2 in'], 'a writer starts again');
+  t.same(takeChanges(), ['2 out EROFS', '2 in'], 'a writer starts again');
   t.ok(await disk?.list(''), 'a reader continues');
   await clock.advance(1000);
-  t.same(changes.splice(0), ['1 in'], 'now it is better than none');
+  t.same(takeChanges(), ['1 in'], 'now it is better than none');
   set.reportFailure(1, takesNoWrites);
   t.same(readOnly(), [1, 2]);
 
   media[0]?.clearFaults();
   await clock.advance(2000);
-  t.same(changes.splice(0), ['1 in', '2 out EROFS'], 'two can be written, which is enough');
+  t.same(takeChanges(), ['1 in', '2 out EROFS'], 'two can be written, which is enough');
   media[1]?.clearFaults();
   await clock.advance(30_000);
   t.same(changes, ['2 in']);

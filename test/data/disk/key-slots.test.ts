@@ -97,7 +97,8 @@ class Disks {
     const lists = await this.lists(directories);
     const names: string[] = [];
     for (const [name, secret] of Object.entries(secrets)) {
-      if (await unlock(pool, lists, secret).catch(ignoreFailure)) names.push(name);
+      const unlocked = await unlock(pool, lists, secret).catch(ignoreFailure);
+      if (unlocked) names.push(name);
     }
     return names.join();
   }
@@ -196,7 +197,8 @@ void t.test(
       const first = await disks.open(t);
       let left = 40 + seed;
       machine.schedule = (_operation, run) => {
-        if (left-- > 0) queueMicrotask(run);
+        left--;
+        if (left >= 0) queueMicrotask(run);
       };
       const change = first.replace(disks.newSlot).catch(ignoreFailure);
       await new Promise((resolve) => setImmediate(resolve));

@@ -153,7 +153,8 @@ export function storageSuite(t: Test, make: Make): void {
       await rig.syncAll();
       for (const location of freed) await rig.storage.free(location);
       for (const location of freed) t.equal(await codeOf(rig.get(location)), 'EIO', 'gone');
-      const [orphan] = must(kept.pop(), 'kept some');
+      const lastKept = kept.pop();
+      const [orphan] = must(lastKept, 'kept some');
       await rig.stop();
       await rig.start();
       const expected = new Set<string>();

@@ -164,7 +164,8 @@ export class History {
     const append = this.#random.below(3) === 0;
     const offset = append ? file.content.length : this.#random.below(CONTENT_BYTES_MAX - bytes);
     if (offset + bytes > CONTENT_BYTES_MAX) return;
-    const data = pattern(bytes, this.#seed++);
+    const seed = this.#seed++;
+    const data = pattern(bytes, seed);
     const content = Buffer.alloc(Math.max(file.content.length, offset + bytes));
     file.content.copy(content);
     data.copy(content, offset);

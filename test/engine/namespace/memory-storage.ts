@@ -171,7 +171,8 @@ export class MemoryStorage implements Storage {
     if (this.usedBytes + data.length > this.capacityBytes + (usesReserve ? this.reserveBytes : -this.#backupBytes())) {
       throw new OperatingError('ENOSPC', 'full');
     }
-    const blob = makeBlobId(this.epoch, this.#counter++);
+    const serial = this.#counter++;
+    const blob = makeBlobId(this.epoch, serial);
     const shards = Array.from({ length: k + m }, (_, shard) =>
       this.missing.includes(shard) ? nowhere : this.#place(shard),
     );

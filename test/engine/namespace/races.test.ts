@@ -345,7 +345,8 @@ t.test('a read between a commit and the answer of the index sees all of the comm
     seen = await readAll(namespace, to.ino, to.handle, offset, 2000);
   };
   test.equal(await namespace.copyRange({ ...from, offset }, { ...to, offset }, 2000, root), 2000);
-  begins = committed = async () => undefined;
+  committed = async () => undefined;
+  begins = async () => undefined;
   test.equal(seen?.toString(), `${'b'.repeat(60)}${'\0'.repeat(40)}`.repeat(20));
 });
 

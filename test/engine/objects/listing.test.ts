@@ -62,7 +62,9 @@ for (let seed = 1; seed <= 6; seed++) {
         model.set(key, content);
       } else {
         const gone = pick([...model.keys(), key]);
-        if ((await rig.store.delete(rig.bucket, gone)).existed !== model.delete(gone)) wrong.push({ gone });
+        const { existed } = await rig.store.delete(rig.bucket, gone);
+        const wasInModel = model.delete(gone);
+        if (existed !== wasInModel) wrong.push({ gone });
       }
       if (step % 3 !== 0) continue;
       const options = {

@@ -88,7 +88,8 @@ for (const [how, replace] of Object.entries({
     const reader = must(await rig.store.open(rig.bucket, 'k'), 'it exists');
     const pieces: Buffer[] = [];
     for await (const piece of reader.read(5, big.length)) {
-      if (pieces.push(Buffer.from(piece)) > 1) continue;
+      pieces.push(Buffer.from(piece));
+      if (pieces.length > 1) continue;
       await replace(rig);
       await collect(rig.pool);
     }
@@ -133,7 +134,10 @@ t.test('a change is answered only when it is durable and the mount knows of it',
   const told: Outdated[] = [];
   let finish = (): void => undefined;
   namespace.objects.changes.onOutdated = (outdated) =>
-    new Promise((resolve) => void (told.push(outdated), (finish = resolve)));
+    new Promise((resolve) => {
+      told.push(outdated);
+      finish = resolve;
+    });
   let done = false;
   const put = rig.put('a/b').then(() => (done = true));
   await until(() => told.length > 0);

@@ -58,7 +58,8 @@ class Run {
   }
 
   content(): string {
-    return pattern(this.pick([5, 40, 900, 5, 40, 70_000]), ++this.#serial).toString('latin1');
+    this.#serial++;
+    return pattern(this.pick([5, 40, 900, 5, 40, 70_000]), this.#serial).toString('latin1');
   }
 
   readonly operations: readonly (() => Promise<void>)[] = [

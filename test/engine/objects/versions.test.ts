@@ -99,7 +99,8 @@ t.test('a restored version has the old attributes and shares its blobs', async (
 t.test('reports name an older version by its path and id', async (t) => {
   const rig = await VersionRig.open(t);
   await rig.s3.put('d/k');
-  const [ino, id = 0] = [await rig.s3.existing('d/k'), ...(await rig.ids('d/k'))];
+  const ino = await rig.s3.existing('d/k');
+  const [id = 0] = await rig.ids('d/k');
   await rig.store.delete(rig.bucket, 'd/k');
   t.same(await pathsOf(rig.s3.pool.index, systemClock, [ino]), [`photos/d/k (version ${versionIdText(id)})`]);
 });

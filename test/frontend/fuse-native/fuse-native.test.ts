@@ -219,7 +219,10 @@ t.test('EBUSY while open, then a lazy unmount that lets programs finish', { skip
   await file.write('before');
   t.equal((await daemon.ask('unmount 0')).code, 'EBUSY');
   const asked = daemon.ask('unmount 1');
-  while (await fs.stat(daemon.at('f')).catch(() => undefined));
+  for (;;) {
+    const stillThere = await fs.stat(daemon.at('f')).catch(() => undefined);
+    if (!stillThere) break;
+  }
   await file.write(' after');
   t.equal((await file.read(Buffer.alloc(20), 0, 20, 0)).bytesRead, 12, 'served on');
   await file.close();

@@ -67,7 +67,13 @@ t.test(
   async (t) => {
     const namespace = new MemoryNamespace();
     const timers: (() => void)[] = [];
-    const clock: Clock = { ...standingClock, after: (_, action) => (timers.push(action), () => undefined) };
+    const clock: Clock = {
+      ...standingClock,
+      after: (_, action) => {
+        timers.push(action);
+        return () => undefined;
+      },
+    };
     let dying = false;
     const { send, frontEnd, channel } = bench(namespace, { clock, isDying: async () => dying });
     const made = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
@@ -348,7 +354,8 @@ for (const [minor, kernel, told] of [
       namespace.rmdir = (...given) => (isMade ? rmdir(...given).then(refused) : refused());
       for (const [i, change] of changes.entries()) {
         t.equal(errno((await send(change))[0]), 30, 'EROFS');
-        t.same(dropped.splice(0), isMade || told ? names[i] : [], `change ${i}, made: ${isMade}`);
+        const droppedNow = dropped.splice(0);
+        t.same(droppedNow, isMade || told ? names[i] : [], `change ${i}, made: ${isMade}`);
       }
     }
   });

@@ -104,7 +104,10 @@ t.test('while files are open: EBUSY, then a lazy unmount that lets them finish',
   await file.write('before');
   t.equal((await daemon.ask('unmount 0')).code, 'EBUSY');
   const asked = daemon.ask('unmount 1');
-  while (await fs.stat(daemon.at('f')).catch(() => undefined));
+  for (;;) {
+    const stillThere = await fs.stat(daemon.at('f')).catch(() => undefined);
+    if (!stillThere) break;
+  }
   await file.write(' after');
   await file.sync();
   t.equal((await file.read(Buffer.alloc(20), 0, 20, 0)).bytesRead, 12, 'served on');

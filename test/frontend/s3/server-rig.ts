@@ -90,7 +90,14 @@ export function mutate(random: Random, data: Buffer): Buffer {
 /** Returns a source that delivers `data` in pieces of random sizes. */
 export function inPieces(random: Random, data: Buffer, bytesMax: number): { next(): Promise<Buffer | undefined> } {
   let at = 0;
-  return { next: async () => (at >= data.length ? undefined : data.subarray(at, (at += 1 + random.below(bytesMax)))) };
+  return {
+    next: async () => {
+      if (at >= data.length) return undefined;
+      const start = at;
+      at += 1 + random.below(bytesMax);
+      return data.subarray(start, at);
+    },
+  };
 }
 
 export class RawConnection {

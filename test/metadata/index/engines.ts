@@ -35,7 +35,10 @@ async function memory(): Promise<Engine> {
   let disks = 0;
   return {
     replicas: new MemoryReplicaStore(),
-    disk: () => new FolderDisk(join(folder, String(++disks))),
+    disk: () => {
+      disks++;
+      return new FolderDisk(join(folder, String(disks)));
+    },
     working: async () => new MemoryWorkingReplica(),
     remove: () => rm(folder, { recursive: true }),
   };

@@ -101,5 +101,6 @@ async function takeOver(
 async function choose(world: World, by: number): Promise<Pending | undefined> {
   await settle();
   if (world.pending.length === 0) return undefined;
-  return must(world.pending.splice(by % world.pending.length, 1)[0], 'in range');
+  const [chosen] = world.pending.splice(by % world.pending.length, 1);
+  return must(chosen, 'in range');
 }

@@ -103,12 +103,14 @@ void t.test('an entry that came while data was being synced is not durable with 
   const first = put(log, 'a');
   const durable = log.durable(first);
   const second = put(log, 'b');
-  must(syncs.shift(), 'asked')();
+  const finishFirstSync = syncs.shift();
+  must(finishFirstSync, 'asked')();
   await durable;
   t.ok(log.durablePosition >= first && log.durablePosition < second, 'only what was there when data was synced');
   const next = log.durable(second);
   await quiet();
-  must(syncs.shift(), 'asked again')();
+  const finishSecondSync = syncs.shift();
+  must(finishSecondSync, 'asked again')();
   await next;
   t.ok(log.durablePosition >= second);
   const closing = log.close();
@@ -136,7 +138,14 @@ void t.test('data that cannot be synced fails the waiting callers, and the commi
 void t.test('the commit interval flushes what nobody waits for, and only when there is something', async (t) => {
   const world = await World.fresh(3);
   let asked = 0;
-  const { log } = await world.open({ options: { syncData: () => Promise.resolve(++asked > 0) } });
+  const { log } = await world.open({
+    options: {
+      syncData: () => {
+        asked++;
+        return Promise.resolve(true);
+      },
+    },
+  });
   world.clock.advance(5000);
   await quiet();
   t.equal(asked, 0);

@@ -99,7 +99,8 @@ void t.test('voters that change while data is being synced: what follows is dura
   let synced = (): void => undefined;
   let syncs = 0;
   const syncData = async (): Promise<boolean> => {
-    if (syncs++ === 0) await new Promise<void>((resolve) => (synced = resolve));
+    syncs++;
+    if (syncs === 1) await new Promise<void>((resolve) => (synced = resolve));
     return true;
   };
   const { log } = await world.open({ options: { syncData } });

@@ -101,7 +101,9 @@ export class MemoryDurable implements DurableReplica {
     if (entries.length > this.store.batchEntriesMax) {
       throw new OperatingError('ENOSPC', 'injected: no room for the journal');
     }
-    if (this.state.point === undefined || this.store.failing.delete(this.state)) {
+    const failsOnce = this.state.point !== undefined && this.store.failing.has(this.state);
+    if (failsOnce) this.store.failing.delete(this.state);
+    if (this.state.point === undefined || failsOnce) {
       throw new OperatingError('EIO', 'injected: the replica cannot be written');
     }
     for (const entry of entries) applyEntry(this.state, entry);

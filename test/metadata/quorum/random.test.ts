@@ -48,7 +48,8 @@ class History {
       await settle();
       const { pending } = this.world;
       if (pending.length === 0) return;
-      must(pending.splice(this.random.below(pending.length), 1)[0], 'in range').run();
+      const [chosen] = pending.splice(this.random.below(pending.length), 1);
+      must(chosen, 'in range').run();
     }
   }
 
@@ -224,7 +225,8 @@ class History {
   }
 
   toggleAbsent(voter: number): void {
-    if (this.absent.delete(voter)) {
+    const wasAbsent = this.absent.delete(voter);
+    if (wasAbsent) {
       if (this.world.medium(voter).gone) this.world.machine.comeBack(this.world.medium(voter));
     } else if (this.spare) {
       this.absent.add(voter);

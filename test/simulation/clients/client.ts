@@ -281,7 +281,10 @@ export class Client extends RangeOperations {
     for (const file of [...this.files.values()]) {
       while (file.handles.length > 0) {
         await this.flushed(file, false, (handle) => this.namespace.flush(file.ino, handle));
-        await this.must(() => this.namespace.release(file.ino, must(file.handles.shift(), 'it is open')));
+        await this.must(() => {
+          const oldest = file.handles.shift();
+          return this.namespace.release(file.ino, must(oldest, 'it is open'));
+        });
       }
     }
     for (const file of [...this.files.values()]) {

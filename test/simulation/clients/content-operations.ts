@@ -222,7 +222,8 @@ export class ContentOperations extends NameOperations {
     const file = this.openFile(random);
     if (file === undefined) return;
     await this.flushed(file, false, (handle) => this.namespace.flush(file.ino, handle));
-    const handle = must(file.handles.shift(), 'it was open');
+    const handle = must(file.handles[0], 'it was open');
+    file.handles.shift();
     const { error } = await this.call(() => this.namespace.release(file.ino, handle));
     if (error !== undefined) {
       this.excuse(error, 'release');

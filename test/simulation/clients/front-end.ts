@@ -60,7 +60,11 @@ export class FrontEnd {
       this.#worker.link.counts.pieces.add('', this.choose(0, PIECES_MAX));
     }
     const { link } = this.#worker;
-    for (let refreshed; (refreshed = link.remote.refresh()) !== undefined;) await refreshed;
+    for (;;) {
+      const refreshed = link.remote.refresh();
+      if (refreshed === undefined) break;
+      await refreshed;
+    }
     expect(isDeepStrictEqual(settingsOf(link.remote), settingsOf(objects)), 'names', 'a worker has outdated settings');
     const spare = mayDie && this.#random.below(3) === 0 ? this.#doom(process, link) : undefined;
     try {
@@ -93,7 +97,10 @@ export class FrontEnd {
     const arrives = this.choose(true, false);
     const needsHandles = this.choose(true, false);
     link.beforeMessage = () => {
-      if ((needsHandles && link.host.handles === 0) || left-- !== 0) return true;
+      if (needsHandles && link.host.handles === 0) return true;
+      const isDue = left === 0;
+      left--;
+      if (!isDue) return true;
       if (arrives) queueMicrotask(() => kill('after a message'));
       else kill('before a message');
       return arrives;

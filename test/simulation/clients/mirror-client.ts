@@ -46,7 +46,8 @@ export class MirrorClient extends Session {
     const { mirrors, snapshots } = this.namespace;
     const { holds, receipt } = (await mirrors.at(this.#into)) ?? {};
     const resumed = receipt?.phase === 'staging' ? snapshots.get(receipt.transfer.target.name) : undefined;
-    const snapshot = resumed ?? (await snapshots.create(`sent-${++this.#count}`));
+    if (resumed === undefined) this.#count++;
+    const snapshot = resumed ?? (await snapshots.create(`sent-${this.#count}`));
     const since = snapshots.get(
       (receipt === undefined ? holds : (await mirrors.at(this.#into))?.holds)?.state.name ?? '',
     );

@@ -379,7 +379,8 @@ export class Faults {
     };
     this.#onEnd(disk, () => {
       due = false;
-      if (!this.#foreign.delete(twin)) return;
+      const wasForeign = this.#foreign.delete(twin);
+      if (!wasForeign) return;
       expect(
         fingerprint(twin) === before,
         'I9 one owner',

@@ -498,7 +498,8 @@ export class World {
     }
     this.#rival = undefined;
     this.#unfinishedRecoveries = 0;
-    this.committedPosition = this.durablePosition = log.durablePosition;
+    this.durablePosition = log.durablePosition;
+    this.committedPosition = log.durablePosition;
   }
 
   /**

@@ -64,7 +64,10 @@ void t.test(
     const slow: DiskOpener = {
       ...opener,
       openDisk: async (path, identify, forReading) => {
-        if (path === '/d4' && opened++ === 0) await clock.advance(1000);
+        if (path === '/d4') {
+          opened++;
+          if (opened === 1) await clock.advance(1000);
+        }
         return opener.openDisk(path, identify, forReading);
       },
     };
@@ -158,7 +161,10 @@ void t.test('a start takes over what a disk knows that it had not seen before it
     ...opener,
     openDisk: async (path, identify, forReading) => {
       // Another process changes the superblock between the first read and the lock.
-      if (path === '/d2' && looked++ === 0) await updateSuperblock(machine.open('/d2', false), next);
+      if (path === '/d2') {
+        looked++;
+        if (looked === 1) await updateSuperblock(machine.open('/d2', false), next);
+      }
       return opener.openDisk(path, identify, forReading);
     },
   };

@@ -303,7 +303,8 @@ void t.test('a power cut at any point of an update leaves the old or the new', a
     let left = random.below(16);
     if (random.below(4) === 0) machine.medium('/d').failNext('sync', 'EIO');
     machine.schedule = (_operation, run) => {
-      if (left-- > 0) queueMicrotask(run);
+      left--;
+      if (left >= 0) queueMicrotask(run);
     };
     const update = updateSuperblock(disk, next).catch((error: unknown) => error);
     for (let i = 0; i < 3; i++) await new Promise((resolve) => setImmediate(resolve));

@@ -143,8 +143,10 @@ await t.test('a refused header is left out, and only that one', async (t) => {
     const own = await connect();
     await own.create(`before/${refused}`, [data]);
     let last: Exchange['headers'] = {};
-    proxy.always = ({ headers, forward }) =>
-      refused in (last = headers) ? s3Error(status, 'InvalidArgument') : forward();
+    proxy.always = ({ headers, forward }) => {
+      last = headers;
+      return refused in headers ? s3Error(status, 'InvalidArgument') : forward();
+    };
     await own.create(`first/${refused}`, [data]);
     proxy.next();
     await own.create(`second/${refused}`, [data]);

@@ -46,7 +46,11 @@ class Rig {
   ): Call {
     const call: Call = { attempts: 0, outcome: undefined };
     this.requests
-      .run((each) => attempt?.(each, call.attempts++) ?? this.clock.sleep(ms), transfer)
+      .run((each) => {
+        if (attempt === undefined) return this.clock.sleep(ms);
+        const earlierAttempts = call.attempts++;
+        return attempt(each, earlierAttempts) ?? this.clock.sleep(ms);
+      }, transfer)
       .then(
         () => (call.outcome = 'done'),
         (error: unknown) => (call.outcome = asOperatingError(error).message),

@@ -136,12 +136,8 @@ export class TestStore {
       await this.#ostraka('serve', 'store');
       return;
     }
-    const [command = '', ...rest] = [
-      ...(this.options.prefix ?? []),
-      s3Program('minio'),
-      'server',
-      join(this.folder, 'disk'),
-    ];
+    const commandLine = [...(this.options.prefix ?? []), s3Program('minio'), 'server', join(this.folder, 'disk')];
+    const [command = '', ...rest] = commandLine;
     const env = {
       PATH: process.env.PATH,
       HOME: this.folder,
@@ -171,7 +167,8 @@ export class TestStore {
   }
 
   async #ostraka(...args: readonly string[]): Promise<string> {
-    const [command = '', ...rest] = [...(this.options.prefix ?? []), process.execPath, mainProgram, ...args];
+    const commandLine = [...(this.options.prefix ?? []), process.execPath, mainProgram, ...args];
+    const [command = '', ...rest] = commandLine;
     return (await run(command, rest, { env: environmentIn(this.folder) })).stdout;
   }
 

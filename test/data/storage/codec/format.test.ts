@@ -46,10 +46,9 @@ function chunksByTheBook({ blob, codec }: Location, stored: Buffer): Buffer[] {
   const chunks: Buffer[] = [];
   for (let index = 0, at = 0; index * chunkBytes < contentBytes; index++) {
     const compressed = (codec & 1) === 0 ? 0 : description.readUInt16LE(5 + 2 * index);
-    const chunk = stored.subarray(
-      at,
-      (at += (compressed || Math.min(chunkBytes, contentBytes - index * chunkBytes)) + (encrypted ? 16 : 0)),
-    );
+    const storedBytes = (compressed || Math.min(chunkBytes, contentBytes - index * chunkBytes)) + (encrypted ? 16 : 0);
+    const chunk = stored.subarray(at, at + storedBytes);
+    at += storedBytes;
     chunks.push(encrypted ? decrypt(key, Buffer.concat([id, Buffer.of(index, 0, 0, 0)]), chunk) : chunk);
   }
   return chunks;

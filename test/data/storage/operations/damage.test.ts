@@ -186,7 +186,9 @@ void t.test('a disk that goes away during a read', async (t) => {
     const at = rig.random.below(12);
     const gone = [1 + rig.random.below(3), 4 + rig.random.below(3)];
     rig.backend.machine.schedule = (operation, run) => {
-      if (operation.kind === 'read' && calls++ === at) {
+      const isRead = operation.kind === 'read';
+      if (isRead) calls++;
+      if (isRead && calls === at + 1) {
         for (const disk of gone) rig.diskSet.takeOut(disk);
       }
       queueMicrotask(run);

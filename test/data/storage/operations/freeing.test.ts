@@ -355,11 +355,8 @@ void t.test(
       return kinds;
     };
     const before = usedBytes(rig);
-    const [kept, ...gone] = [
-      await rig.put(rig.content(1 * MiB)),
-      await rig.put(rig.content(8 * MiB)),
-      await rig.put(rig.content(1 * MiB)),
-    ];
+    const kept = await rig.put(rig.content(1 * MiB));
+    const gone = [await rig.put(rig.content(8 * MiB)), await rig.put(rig.content(1 * MiB))];
     await rig.syncAll();
     const written = usedBytes(rig);
     const { rawFreeBytes } = await rig.storage.capacity(true);

@@ -243,7 +243,8 @@ void t.test(
       t.ok(before >= 4);
       t.same(rig.storage.segments(1), [], 'nothing is known of them yet');
       const locations = [...rig.locations.values()];
-      const kept = must(locations.pop(), 'a blob');
+      const kept = must(locations.at(-1), 'a blob');
+      locations.pop();
       for (const location of locations) await rig.storage.free(location);
       for (let round = 0; round < 20; round++) await rig.storage.survey(1, 2);
       const left = (await disk.list('segments')).length;

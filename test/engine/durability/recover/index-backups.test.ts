@@ -132,7 +132,10 @@ t.test('a disk that fails on the way is left out; what it has is no index backup
   const failing = new Proxy(bad, {
     get(target, property) {
       if (property === 'rename') {
-        return () => (renamed++, Promise.reject(Object.assign(new Error('no more'), { code: 'EIO' })));
+        return () => {
+          renamed++;
+          return Promise.reject(Object.assign(new Error('no more'), { code: 'EIO' }));
+        };
       }
       const value: unknown = Reflect.get(target, property, target);
       return typeof value === 'function' ? (value.bind(target) as unknown) : value;

@@ -84,7 +84,8 @@ async function openMirror(test: Test) {
   await source.namespace.snapshots.create(held);
   await receiveStream(target, await streamOf(await outgoing(source, held)), INTO);
   const send = async (changes: Change[]): Promise<string> => {
-    const { name } = await source.namespace.snapshots.create(`state-${states++}`);
+    const serial = states++;
+    const { name } = await source.namespace.snapshots.create(`state-${serial}`);
     const sender = await outgoing(source, name, held);
     const stream = encodeStream(sender.transfer, [...(await changesOf(sender)), ...changes]);
     const before = await describeTree(target.namespace, INTO);

@@ -304,7 +304,9 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
       const cached = async function* (ino: Ino, start: number, end: number): AsyncGenerator<Buffer> {
         for (let at = start; at < end; at += 4096) {
           // The process ends here.
-          if (left-- === 0) await new Promise(() => undefined);
+          const hangs = left === 0;
+          left--;
+          if (hangs) await new Promise(() => undefined);
           if (seed % 4 === 0 && random.below(20) === 0) return;
           yield (seen.get(ino) ?? Buffer.alloc(0)).subarray(at, Math.min(at + 4096, end));
         }

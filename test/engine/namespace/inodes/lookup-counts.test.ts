@@ -22,7 +22,8 @@ t.test('counts as a map does', async (t) => {
     const ino = inodes[random.below(inodes.length)] ?? 1;
     const more = random.below(3) === 0 ? -random.below(4) : random.below(50) === 0 ? 200 : 1;
     const expected = Math.max(0, (model.get(ino) ?? 0) + more);
-    if (counts.add(ino, more) !== expected) t.fail(`step ${step}: inode ${ino}`);
+    const total = counts.add(ino, more);
+    if (total !== expected) t.fail(`step ${step}: inode ${ino}`);
     model.set(ino, expected);
   }
   for (const ino of inodes) {
@@ -33,7 +34,8 @@ t.test('counts as a map does', async (t) => {
     'some have many',
   );
   for (const [ino, count] of model) {
-    if (counts.add(ino, -count) !== 0 || counts.has(ino)) t.fail(`inode ${ino} is forgotten`);
+    const remaining = counts.add(ino, -count);
+    if (remaining !== 0 || counts.has(ino)) t.fail(`inode ${ino} is forgotten`);
   }
   t.equal(counts.add(5, 1), 1, 'and once more');
   t.notOk(counts.has(6));

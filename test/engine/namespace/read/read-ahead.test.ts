@@ -271,7 +271,15 @@ t.test('the cache lets go of what nobody will come to, the longest unused first'
   const pool = new BufferPool(1, { keepMax: 3 });
   const loaded: string[] = [];
   const take = async (key: string, wanted: boolean): Promise<string> => {
-    const entry = cache.acquire(key, { pool, bytes: 1, wanted, load: () => Promise.resolve(void loaded.push(key)) });
+    const entry = cache.acquire(key, {
+      pool,
+      bytes: 1,
+      wanted,
+      load: () => {
+        loaded.push(key);
+        return Promise.resolve(undefined);
+      },
+    });
     if (entry === undefined) return 'no room';
     await entry.ready;
     cache.release(entry);

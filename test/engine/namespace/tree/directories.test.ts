@@ -185,7 +185,10 @@ t.test('ten thousand entries, listed while they are deleted', async (test) => {
       seen.add(name);
       if (name.startsWith('entry-')) await namespace.unlink(ROOT, name, root);
     }
-    if (added < 20) await namespace.mknod(ROOT, `added-${added++}`, 0o100644, 0, root);
+    if (added < 20) {
+      await namespace.mknod(ROOT, `added-${added}`, 0o100644, 0, root);
+      added++;
+    }
   }
   test.equal([...seen].filter((name) => name.startsWith('entry-')).length, count, 'every one was seen');
   test.equal((await list(namespace, ROOT)).length, 2 + added);

@@ -241,7 +241,12 @@ t.test('the usage of other partitions counts, and stays while they do not answer
   for (const pool of [here, there]) await limit(pool, 'uid:1000', { bytesMax: 5000 });
   await file(there, 'a', 4000);
   const rounds: (() => void)[] = [];
-  const clock = { after: (_ms: number, round: () => void) => (rounds.push(round), () => undefined) };
+  const clock = {
+    after: (_ms: number, round: () => void) => {
+      rounds.push(round);
+      return () => undefined;
+    },
+  };
   const usage = ownUsage(there.namespace.metadataStore.ownerQuotas);
   const answers = [
     (): Promise<typeof usage> => Promise.resolve(usage),
@@ -252,7 +257,10 @@ t.test('the usage of other partitions counts, and stays while they do not answer
       here.namespace.metadataStore.ownerQuotas,
       clock,
       () => [1],
-      () => must(answers.shift(), 'it asks twice')(),
+      () => {
+        const nextAnswer = answers.shift();
+        return must(nextAnswer, 'it asks twice')();
+      },
     ),
   );
   for (const name of ['b', 'c']) {

@@ -325,7 +325,8 @@ t.test('a length that is refused while it is committed: the kernel keeps the one
     const append = log.append.bind(log);
     let commits = written.length > 0 ? 1 : 0;
     log.append = (payload) => {
-      if (commits-- === 0) log.writable = false;
+      if (commits === 0) log.writable = false;
+      commits--;
       return append(payload);
     };
     const asked = (): unknown =>

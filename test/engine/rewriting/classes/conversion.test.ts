@@ -161,7 +161,8 @@ t.test('a write at any step of a conversion wins', async (t) => {
     const expected = Buffer.from(data);
     let calls = 0;
     const interfere = async (): Promise<void> => {
-      if (calls++ !== step) return;
+      const earlierCalls = calls++;
+      if (earlierCalls !== step) return;
       await namespace.snapshots.create('s');
       expected.set(pattern(80_000, 9), 30_000);
       await overwrite(rig, ino, 30_000, pattern(80_000, 9));

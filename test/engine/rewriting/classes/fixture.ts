@@ -39,7 +39,8 @@ export async function convert(
       stored: async () => undefined,
       ...control,
     });
-    if (result.leftFiles === 0 || (result.blobs === 0 && ++idle === 2)) return result;
+    if (result.blobs === 0) idle++;
+    if (result.leftFiles === 0 || idle === 2) return result;
   }
 }
 

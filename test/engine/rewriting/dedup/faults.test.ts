@@ -199,7 +199,8 @@ for (const [name, race] of Object.entries(races)) {
       let calls = 0;
       let racing: ReturnType<typeof race> | undefined;
       const interfere = async (): Promise<void> => {
-        if (calls++ === step) {
+        const earlierCalls = calls++;
+        if (earlierCalls === step) {
           racing = race(pool, b);
           await racing;
         }

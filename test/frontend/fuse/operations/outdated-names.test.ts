@@ -45,7 +45,8 @@ async function mounted(t: Test) {
     const header = words(40 + body.length, opcode, 77, resent ? RESENT << 24 : 0, rig.bucket.directory, 0, 0, 0, 9, 0);
     frontEnd.deliver(channel.put([Buffer.concat([header, body])]));
     await until(() => channel.replies.length > 0);
-    return must(channel.replies.pop(), 'it has arrived');
+    const lastReply = channel.replies.pop();
+    return must(lastReply, 'it has arrived');
   };
   const changes: Promise<unknown>[] = [];
   /** Stores or deletes the key, and resolves at the commit. */

@@ -90,7 +90,8 @@ class Mounts {
       return true;
     });
     for (const name of ['user.given', 'user.set']) {
-      if ((await this.namespace.getxattr(1, name).catch(() => undefined)) !== undefined) entries.push(name);
+      const xattr = await this.namespace.getxattr(1, name).catch(() => undefined);
+      if (xattr !== undefined) entries.push(name);
     }
     return [...entries.sort(), `open ${this.namespace.openHandles}`, `inodes ${this.namespace.inodes}`];
   }

@@ -148,7 +148,10 @@ t.test('a header is decoded once, however often a policy names it', async (t) =>
   let reads = 0;
   const headers = new Map(Object.entries({ 'x-amz-copy-source': 'photos/%61', 'x-amz-tagging': 'a=1&b=2' }));
   const get = headers.get.bind(headers);
-  headers.get = (name) => (reads++, get(name));
+  headers.get = (name) => {
+    reads++;
+    return get(name);
+  };
   const client = { address: '127.0.0.1', secure: false };
   const sender = { identity: undefined, signature: undefined, client, headers, query: new Map() };
   const asked = new AskedRequest({ region: '', clock: systemClock }, sender, {
@@ -168,7 +171,10 @@ t.test('a DeleteObjects yields after each key that takes long to authorise', asy
   const clock = {
     ...systemClock,
     monotonicMs: () => systemClock.monotonicMs() + (state.addedMs += 2),
-    yield: () => (state.yields++, systemClock.yield()),
+    yield: () => {
+      state.yields++;
+      return systemClock.yield();
+    },
   };
   const client = await (await AccessRig.open(t, { clock })).user('other');
   const Objects = Array.from({ length: 15 }, () => ({ Key }));

@@ -29,7 +29,11 @@ t.test('the leader does what the node cannot do, and blames no store', { skip },
   const { address } = rig.partition.store(1);
   const content = huge.subarray(0, 10 * MiB);
   let writes = 0;
-  rig.before = (call, to) => (to === address && call === 'create' && writes++ > 0 ? unreachable() : undefined);
+  rig.before = (call, to) => {
+    if (to !== address || call !== 'create') return undefined;
+    writes++;
+    return writes > 1 ? unreachable() : undefined;
+  };
   t.equal(await rig.put('a', content), 8 * MiB, 'a store is lost in the middle of an upload');
   await until('the first attempt is freed', () => rig.records.length === 6);
   t.equal(await rig.get('a', content), content.length, 'a read needs only k stores');

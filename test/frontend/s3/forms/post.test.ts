@@ -29,7 +29,7 @@ function codeOf(error: unknown): string {
 async function read(form: Buffer, pieceBytesMax: number): Promise<[object, string]> {
   const reader = await FormReader.open(inPieces(random, form, pieceBytesMax), TYPE, systemClock);
   const pieces: Buffer[] = [];
-  for (let piece; (piece = await reader.next());) pieces.push(piece);
+  for (let piece = await reader.next(); piece; piece = await reader.next()) pieces.push(piece);
   return [Object.fromEntries(reader.fields), String(Buffer.concat(pieces))];
 }
 

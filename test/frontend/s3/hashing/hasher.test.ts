@@ -44,7 +44,7 @@ t.test('many streams share the threads with a stalled one', async (t) => {
     const content = data.subarray(start);
     const source = inPieces(random, content, 3000 << start);
     async function* pieces(): AsyncGenerator<Buffer> {
-      for (let piece; (piece = await source.next());) yield piece;
+      for (let piece = await source.next(); piece; piece = await source.next()) yield piece;
     }
     t.strictSame(await hasher.digest(pieces(), 'SHA1'), {
       bytes: content.length,
@@ -88,7 +88,11 @@ t.test('with lanes, one thread gets batches of all busy streams, and never more 
 t.test('a failed batch fails only its streams', async (t) => {
   let failures = 1;
   const hasher = hasherWith({
-    updateMd5: (...args) => (failures-- > 0 ? Promise.resolve(-12) : nativeIo().updateMd5(...args)),
+    updateMd5: (...args) => {
+      if (failures === 0) return nativeIo().updateMd5(...args);
+      failures--;
+      return Promise.resolve(-12);
+    },
   });
   const content = Buffer.alloc(2_000_000);
   await t.rejects(hasher.digest(Readable.from([content]), undefined), {

@@ -197,7 +197,10 @@ t.test('with counting operations', async (t) => {
       await rig.clock.advance(STALL_MS - TIMEOUT_CHECK_MS);
     }
     t.equal(seen.open, 1);
-    await until(async () => (await timeOut(), seen.open === 0));
+    await until(async () => {
+      await timeOut();
+      return seen.open === 0;
+    });
     t.ok(seen.sent < 1000, 'the server read no more than the client took');
     raw.socket.destroy();
   });

@@ -45,9 +45,10 @@ t.test('certificates', async (t) => {
     return new RawConnection(socket);
   };
   const logged = (pattern: RegExp): Promise<void> =>
-    until(
-      async () => (await rig.clock.advance(CERTIFICATE_CHECK_MS / 20), rig.logs.some((line) => pattern.test(line))),
-    );
+    until(async () => {
+      await rig.clock.advance(CERTIFICATE_CHECK_MS / 20);
+      return rig.logs.some((line) => pattern.test(line));
+    });
 
   await copyFile(second.cert, tls.cert);
   await logged(/keeps its old certificate.*does not belong/);
@@ -90,7 +91,10 @@ t.test('certificates', async (t) => {
   const late = secure('127.0.0.1').then(() => order.push('late'));
   await until(() => limited.server.load.connections === 1);
   await secure('127.0.0.2').then(() => order.push('other'));
-  await until(async () => (await limited.clock.advance(HANDSHAKE_DELAY_MS_MAX), order.length === 2));
+  await until(async () => {
+    await limited.clock.advance(HANDSHAKE_DELAY_MS_MAX);
+    return order.length === 2;
+  });
   await late;
   t.strictSame(order, ['other', 'late'], 'handshakes without a request delay the next one of their address');
 });

@@ -272,7 +272,8 @@ t.test('a read starts again if the mount changes the file, and every reader is c
     const close = reader.close.bind(reader);
     readers++;
     reader.close = () => close().then(() => void (--readers === 0 && allClosed()));
-    if (changes-- <= 0) return reader;
+    changes--;
+    if (changes < 0) return reader;
     const handle = await namespace.open(ino, O_WRONLY, root);
     content++;
     await namespace.write(ino, handle, 0, Buffer.from(String(content)), root);

@@ -37,7 +37,10 @@ class Table {
     this.#open.set(name, socket);
     const connection = this.connections.add(socket, { address: '::1', group: name.charAt(0), isProxy });
     for (const [other, { destroyed }] of this.#open) {
-      if (destroyed && this.#open.delete(other)) this.closed.push(other);
+      if (destroyed) {
+        this.#open.delete(other);
+        this.closed.push(other);
+      }
     }
     return connection;
   }

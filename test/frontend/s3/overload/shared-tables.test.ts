@@ -67,7 +67,8 @@ t.test('connections', async (t) => {
   const { daemon, a, b } = server({ connections: 3, address_connections: 2, key_connections: 1 });
   const first = a.connect('x');
   t.equal(a.tables.isLeastLoaded(), true, 'a worker that does not serve gets no connections');
-  a.tables.serves = b.tables.serves = true;
+  b.tables.serves = true;
+  a.tables.serves = true;
   t.strictSame([a.tables.isLeastLoaded(), b.tables.isLeastLoaded()], [false, true]);
   const second = b.connect('x');
   t.strictSame(
@@ -86,7 +87,8 @@ t.test('connections', async (t) => {
 for (const limit of ['connections', 'address_connections'] as const) {
   t.test(`at the limit on ${limit}, the idle connection of another worker makes room`, async (t) => {
     const { daemon, clock, a, b } = server({ address_connections: 100, [limit]: 2 });
-    const [idle] = [a.connect('x'), a.connect('x')];
+    const idle = a.connect('x');
+    a.connect('x');
     t.notOk(b.connect('x'), 'new connections keep their places');
     if (idle !== undefined) a.connections.classify(Object.assign(idle, { verified: true }));
     t.ok(b.connect('x'));

@@ -62,7 +62,8 @@ t.test('a read keeps its version while the mount overwrites the file (I5)', asyn
   const object = await reader();
   const pieces: Buffer[] = [];
   for await (const piece of object.read(0, CONTENT.length)) {
-    if (pieces.push(Buffer.from(piece)) > 1) continue;
+    pieces.push(Buffer.from(piece));
+    if (pieces.length > 1) continue;
     await write(0, pattern(CONTENT.length, 2));
     await collect(rig.pool);
   }
@@ -78,7 +79,10 @@ t.test('an unreadable blob fails the read, and leaves nothing pinned', async (t)
   const read = storage.read.bind(storage);
   const object = await reader();
   let reads = 0;
-  storage.read = (...wanted) => (++reads === 3 ? Promise.reject(new OperatingError('EIO', 'lost')) : read(...wanted));
+  storage.read = (...wanted) => {
+    reads++;
+    return reads === 3 ? Promise.reject(new OperatingError('EIO', 'lost')) : read(...wanted);
+  };
   t.equal(await codeOf(() => contentOfReader(object)), 'EIO');
   await object.close();
   await until(isReleased);

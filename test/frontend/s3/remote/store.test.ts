@@ -104,14 +104,17 @@ t.test('a change is made only on the metadata that the worker has checked', asyn
     link.remote.updateMetadata(rig.bucket, 'a', new Map([['meta.mine', value]]), undefined, (metadata) => {
       seen.push(metadata.get('meta.n'));
       if (seen.at(-1) === refused) throw new Error('denied');
-      if (interruptions-- > 0) {
+      interruptions--;
+      if (interruptions >= 0) {
         rivals.push(rig.store.updateMetadata(rig.bucket, 'a', new Map([['meta.n', String(rivals.length + 1)]])));
       }
     });
   t.equal(await update('first', 1), true);
-  t.strictSame(seen.splice(0), ['0', '1']);
+  t.strictSame(seen, ['0', '1']);
+  seen.length = 0;
   await t.rejects(update('second', 1, '2'), { message: 'denied' });
-  t.strictSame(seen.splice(0), ['1', '2']);
+  t.strictSame(seen, ['1', '2']);
+  seen.length = 0;
   await t.rejects(update('third', RECHECKS_MAX), { code: 'EAGAIN' });
   await Promise.all(rivals);
   t.equal((await rig.store.head(rig.bucket, 'a'))?.metadata.get('meta.mine'), 'first');

@@ -19,7 +19,7 @@ t.test('a page that cannot be read is an I/O error, and is not replaced by the c
   // SQLite's descriptor is replaced by one that cannot read. Lower numbers may be free, and are taken first.
   closeSync(descriptor);
   const lower: number[] = [];
-  for (let opened; (opened = openSync(path, 'a')) < descriptor;) lower.push(opened);
+  for (let opened = openSync(path, 'a'); opened < descriptor; opened = openSync(path, 'a')) lower.push(opened);
   for (const each of lower) closeSync(each);
   t.throws(() => db.prepare('SELECT value FROM kept').all(), { code: /^SQLITE_IOERR/ });
 });

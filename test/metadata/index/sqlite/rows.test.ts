@@ -82,7 +82,11 @@ t.test('what is in the file is the last of what was written, and it knows how mu
       const value = (): Buffer => Buffer.alloc([0, 3, 40, 700][random.below(4)] ?? 0, position);
       // Rows that never were, one after the other; old ones anywhere; removals of what is there and what is not; any
       // number of each.
-      for (let count = random.below(3 * GROUP_ROWS); count > 0; count--) batch.set(next++ % KEYS, value());
+      for (let count = random.below(3 * GROUP_ROWS); count > 0; count--) {
+        const key = next % KEYS;
+        next++;
+        batch.set(key, value());
+      }
       for (let count = random.below([1, 4, 40][random.below(3)] ?? 1); count > 0; count--) {
         batch.set(random.below(KEYS), value());
       }
@@ -90,7 +94,10 @@ t.test('what is in the file is the last of what was written, and it knows how mu
         batch.set(random.below(KEYS), undefined);
       }
       waiting.push(batch);
-      if (position === 25 || random.below(3) === 0) write(file, position + 1 - waiting.length, ...waiting.splice(0));
+      if (position === 25 || random.below(3) === 0) {
+        const due = waiting.splice(0);
+        write(file, position + 1 - due.length, ...due);
+      }
       for (const [number, written] of batch) {
         if (written === undefined) model.delete(number);
         else model.set(number, written);

@@ -55,7 +55,8 @@ async function runAndKill(folder: string, commits: number, afterMs: number): Pro
   let committed = 0;
   let lines = 0;
   createInterface(child.stdout).on('line', (line) => {
-    if (lines++ === commits) setTimeout(() => child.kill('SIGKILL'), afterMs);
+    if (lines === commits) setTimeout(() => child.kill('SIGKILL'), afterMs);
+    lines++;
     committed = Number(line.split(' ')[1]);
   });
   await new Promise((resolve) => child.on('close', resolve));
@@ -106,7 +107,13 @@ t.test('what was applied is written by itself after a while', async (t) => {
   const replica = await openWorkingReplica({
     directory: folder,
     bootId: 'b',
-    clock: { ...systemClock, after: (_delay, action) => ((fire = action), () => undefined) },
+    clock: {
+      ...systemClock,
+      after: (_delay, action) => {
+        fire = action;
+        return () => undefined;
+      },
+    },
     log: silent,
   });
   await replica.rebuildFrom(undefined);

@@ -57,7 +57,8 @@ class Pool {
 }
 
 function rangeOf(random: Random): Range {
-  const [one = 0, other = 0] = [TABLES[random.below(TABLES.length)], TABLES[random.below(TABLES.length)]];
+  const one = TABLES[random.below(TABLES.length)] ?? 0;
+  const other = TABLES[random.below(TABLES.length)] ?? 0;
   const ranges = [
     [[one], [one + 1]],
     [

@@ -114,8 +114,10 @@ t.test('a durable replica is verified while batches are applied between the step
   const rows = 300_000;
   const { replica, disk, file } = await filled(test, rows);
   let batches = 0;
-  const apply = (): Promise<void> =>
-    applyFrom(disk, replica, [data(must(replica.point, 'it stands'), ...churn(++batches, rows))]);
+  const apply = (): Promise<void> => {
+    batches++;
+    return applyFrom(disk, replica, [data(must(replica.point, 'it stands'), ...churn(batches, rows))]);
+  };
   test.same(await Promise.all([replica.verify(apply), replica.verify(noPause)]), [undefined, undefined]);
   test.ok(batches > statSync(file).size / MiB + 1, 'batches were applied during the walk too');
   test.ok(disk.calls.includes(`drop ${DIRECTORY}/replica.sqlite`), 'the page cache is dropped');

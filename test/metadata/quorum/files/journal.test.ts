@@ -37,7 +37,10 @@ void t.test('what was appended and not trimmed is found, also around the end of 
   let oldest = 1;
   for (let step = 0; step < 2000; step++) {
     const record = writer.next(random.below(700));
-    while (journal.freeBytes() < record.bytes.length) journal.trim(oldest++);
+    while (journal.freeBytes() < record.bytes.length) {
+      journal.trim(oldest);
+      oldest++;
+    }
     journal.append(record.bytes);
     if (step % 50 === 0) {
       const found = positions(memoryJournal(memory, identity));

@@ -59,8 +59,12 @@ class Log {
       );
       const known = { record, file: { epoch: 1, sequence: this.#sequence }, offset: this.#offset };
       this.known.push(known);
-      if (together === undefined) this.table.put(record, this.#offset);
-      else if (waiting.push(known) === together) append();
+      if (together === undefined) {
+        this.table.put(record, this.#offset);
+      } else {
+        waiting.push(known);
+        if (waiting.length === together) append();
+      }
       this.#offset += record.bytes.length;
     }
     append();
