@@ -30,7 +30,7 @@ import { parseFreeKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { readSuperblock } from '../../../data/disk/identity/superblock-file.js';
-import { ignoreFailure } from '../../../base/errors.js';
+import { ignoreFailure, refuse } from '../../../base/errors.js';
 
 /** Rows that describe only the moment of the export, and are not restored. */
 const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
@@ -135,11 +135,15 @@ async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<vo
 /**
  * Whether the partition has ever lent or borrowed. The superblocks know that even if the index is older than the first
  * loan.
+ * @throws OperatingError EIO if no superblock can be read, because a wrong "no" would leave the loans unverified
  */
 export async function hasHadLoans(diskSet: DiskSet): Promise<boolean> {
   const superblocks = await Promise.all(
     diskSet.members().flatMap(({ disk }) => (disk ? readSuperblock(disk).catch(ignoreFailure) : [])),
   );
+  if (superblocks.every((superblock) => superblock === undefined)) {
+    refuse('EIO', 'no disk has a readable superblock', 'Check the disks, and repeat the recovery.');
+  }
   return superblocks.some((superblock) => superblock?.features?.includes('loans'));
 }
 
