@@ -5,7 +5,7 @@
  */
 import type { Log } from '../../base/log.js';
 import type { Member } from '../etcd/etcd-admin.js';
-import { activeHosts } from '../registry/hosts.js';
+import { activeHosts, type HostRecord } from '../registry/hosts.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { Connection } from './connection.js';
 import { memberOf, otherVoters, wantedMembers } from './etcd-member.js';
@@ -24,7 +24,7 @@ export async function releaseDeadMember(connection: Connection, log: Log, status
 }
 
 /** Whether a partition has stopped waiting for the host's store. */
-function hasGivenUp(status: StatusReport, host: { readonly id: string }): boolean {
+function hasGivenUp(status: StatusReport, host: HostRecord): boolean {
   const state = storeIn(status, host)?.rebuild?.state;
   return state === 'rebuilding' || state === 'blocked' || state === 'rebuilt';
 }
