@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { systemClock, systemRandom, type Clock, type Random } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import type { DiskNumber } from '../base/data/ids.js';
-import { ignoreFailure } from '../base/errors.js';
+import { ignoreAbsent } from '../base/expected-errors.js';
 import { KiB } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { makePrivateDirectory, prepareFile } from '../base/owned-files.js';
@@ -184,7 +184,7 @@ export function nativeEnvironment(
     async openJournal() {
       // A daemon of another version may have left a journal of another size, whose entries must be kept.
       const path = await journalPath();
-      const found = await stat(path).catch(ignoreFailure);
+      const found = await stat(path).catch(ignoreAbsent);
       const foundBytes = (found?.size ?? 0) - JOURNAL_HEADER_BYTES;
       const bytes = foundBytes > 0 && Number.isInteger(Math.log2(foundBytes)) ? foundBytes : JOURNAL_BYTES;
       return openSharedJournal({ path, poolId, bootId: await currentBootId(), bytes });

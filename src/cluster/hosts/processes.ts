@@ -8,7 +8,8 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { waitForExit } from '../../admin/client/pool-status.js';
 import { resultWithin } from '../../base/async/clock.js';
-import { ignoreFailure, orElse } from '../../base/errors.js';
+import { ignoreFailure } from '../../base/errors.js';
+import { ignoreAbsent, ignoreCodes } from '../../base/expected-errors.js';
 import { openToAppend } from '../../base/owned-files.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { daemonEnvironment } from '../../pool/process/launch.js';
@@ -18,13 +19,18 @@ type Kind = 'host' | 'etcd';
 
 export const pidFile = ({ folders, cluster }: Host, kind: Kind): string => join(folders.run, `${cluster}.${kind}-pid`);
 
+/** The process has ended, or its pid now belongs to a user whose processes /proc hides. */
+const ignoreForeignPid = ignoreCodes('ENOENT', 'ESRCH', 'EACCES', 'EPERM');
+
 /** A pid file may be older than the last boot, so the process must also have the right arguments. */
 export async function findProcess(host: Host, kind: Kind): Promise<number | undefined> {
-  const pidText = await readFile(pidFile(host, kind), 'utf8').catch(orElse(''));
+  const pidText = await readFile(pidFile(host, kind), 'utf8').catch(ignoreAbsent);
+  if (pidText === undefined) return undefined;
   const pid = Number(pidText);
   if (Number.isNaN(pid) || pid <= 0) return undefined;
 
-  const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(orElse(''));
+  const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(ignoreForeignPid);
+  if (commandLine === undefined) return undefined;
   // The supervisor has the id as an argument, and etcd as the end of its data directory.
   const mark = kind === 'host' ? `\0${host.id}\0` : `/${host.id}\0`;
   return commandLine.includes(mark) ? pid : undefined;

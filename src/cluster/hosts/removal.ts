@@ -4,7 +4,8 @@
  * the only copy of something.
  */
 import { systemRandom } from '../../base/async/clock.js';
-import { isErrno, refuse, type ErrnoName } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { tryPort } from '../../base/net/ports.js';
 import { removeNode } from '../registry/changes.js';
 import { activeHosts, presentHosts, type HostRecord } from '../registry/hosts.js';
@@ -93,7 +94,7 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
     const disk = String(storeIn(status, old)?.number);
     // A partition drops a failed store by itself once it has rebuilt the shards.
     await askPool(host, status.pool, (client) => client.request({ verb: 'disk-remove', disk, force: isDead })).catch(
-      unless('ENOENT'),
+      ignoreCodes('ENOENT'),
     );
     return waiting[0];
   });
@@ -116,7 +117,7 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
     const disk = String(storeIn(status, old)?.number);
     await askPool(connection.host, status.pool, (client) =>
       client.request({ verb: 'disk-drain', disk, on: true }),
-    ).catch(unless('ENODEV'));
+    ).catch(ignoreCodes('ENODEV'));
   } else if (!status.jobs.some(({ kind, state }) => kind === 'heal' && state === 'running')) {
     refuse(
       'EIO',
@@ -126,12 +127,6 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
     );
   }
   return waiting;
-}
-
-function unless(code: ErrnoName): (thrown: unknown) => void {
-  return (thrown) => {
-    if (!isErrno(thrown, code)) throw thrown;
-  };
 }
 
 /** Moves the host's data to the others, and removes it. */

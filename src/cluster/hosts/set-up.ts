@@ -11,7 +11,8 @@ import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
-import { asOperatingError, ignoreFailure, orElse, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { ignoreAbsent } from '../../base/expected-errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import { tryPort } from '../../base/net/ports.js';
 import { hostFiles } from '../../base/user-folders.js';
@@ -259,8 +260,7 @@ export async function prepareJoiner(
   const host = await resolveHost(folders, wanted);
   const { files, cluster } = host;
   const earlier = await findHost(folders, cluster);
-  const authority =
-    earlier === undefined ? undefined : await readFile(files.authority, 'utf8').catch(orElse(undefined));
+  const authority = earlier === undefined ? undefined : await readFile(files.authority, 'utf8').catch(ignoreAbsent);
   if (authority !== undefined && authority !== invitation.authority) {
     refuse(
       'EEXIST',

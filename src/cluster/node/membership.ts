@@ -4,9 +4,11 @@ import { systemRandom } from '../../base/async/clock.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
 import { newUuid } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import type { KeyValueStore } from '../api/key-value.js';
-import { partitionName } from '../../pool/config/partition-name.js';
+import { PARTITIONS_MAX } from '../../pool/config/limits.js';
+import { partitionName, partitionNames } from '../../pool/config/partition-name.js';
 import { clusterExists, createConfig, registerNode } from '../registry/changes.js';
 import type { NodeRecord } from '../registry/records.js';
 import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.js';
@@ -106,10 +108,13 @@ export async function joinCluster(folders: Folders, kv: KeyValueStore, wanted: N
  */
 export async function forgetCluster(folders: Folders, cluster: string, keepsReplicas: boolean): Promise<void> {
   await withStoppedNode(folders, cluster, async () => {
-    // The definition of partition 0 goes last, so that an interrupted command can be repeated.
+    const possibleNames = partitionNames({ name: cluster, partitions: PARTITIONS_MAX });
     const pools = await definedPools(folders);
+    // The definition of partition 0 goes last, so that an interrupted command can be repeated.
     for (const pool of pools.toReversed()) {
-      const definition = await findDefinition(folders, pool).catch(ignoreFailure);
+      if (!possibleNames.includes(pool)) continue;
+      // A damaged definition stays, because it may be that of another pool.
+      const definition = await findDefinition(folders, pool).catch(ignoreCodes('EINVAL'));
       if (definition?.cluster?.name !== cluster) continue;
       if (!keepsReplicas) await rm(poolPaths(folders, pool).working, { recursive: true, force: true });
       await rm(definitionPath(folders, pool));

@@ -3,7 +3,7 @@
  * them.
  */
 import { access, constants, statfs } from 'node:fs/promises';
-import { ignoreFailure, isErrno } from '../../base/errors.js';
+import { asOperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 
 /** One batch of a replica may need the first amount. The second keeps partitions from moving back and forth. */
@@ -27,8 +27,7 @@ export class SystemDisk {
       // Some file systems report no size.
       this.#full = blocks > 0 && bavail * bsize < neededBytes;
     } catch (thrown) {
-      if (isErrno(thrown, 'EROFS')) this.#full = true;
-      else ignoreFailure(thrown);
+      if (asOperatingError(thrown).code === 'EROFS') this.#full = true;
     }
   }
 }

@@ -13,7 +13,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
 import { cipherFor, type MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import {
   MOUNT_STATE_BYTES,
@@ -185,8 +185,14 @@ function viewText({ position, chain }: LogPoint): string {
 
 /** Returns whether the last daemon, lacking a majority, showed another point of the history than the recovered one. */
 export async function viewChanged(folders: Folders, pool: PoolIdentity, { point }: RecoveredState): Promise<boolean> {
-  const shown = await readFile(await sharedPath(folders, pool, 'view'), 'latin1').catch(ignoreFailure);
-  return shown !== undefined && shown !== viewText(point);
+  const path = await sharedPath(folders, pool, 'view');
+  try {
+    const shown = await readFile(path, 'latin1');
+    return shown !== viewText(point);
+  } catch (thrown) {
+    // A file that cannot be read may name any point.
+    return asOperatingError(thrown).code !== 'ENOENT';
+  }
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Finds out from its stores alone what a partition consists of, and which checkpoints it has. It only reads. */
 import { segmentEpoch } from '../../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { listRuns, readManifest, withStore, type ConnectStore } from '../../log/checkpoint-objects.js';
 import { compareStored, type Manifest, type Run, type StoredPoint } from '../../log/layout.js';
 import { readMarks } from '../../log/mark-objects.js';
@@ -52,9 +53,7 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
   const { point: mark } = await withStore(connect, address, async (client) => {
     for (const name of await listRuns(client)) {
       epochs.push(Number.parseInt(name));
-      const manifest = await readManifest(client, name).catch((thrown: unknown) => {
-        if (!['ENOENT', 'EBADMSG'].includes(asOperatingError(thrown).code)) throw thrown;
-      });
+      const manifest = await readManifest(client, name).catch(ignoreCodes('ENOENT', 'EBADMSG'));
       if (manifest?.poolId === superblock.membership.poolId) manifests.push(manifest);
     }
     return readMarks(client, superblock.membership.poolId);
