@@ -122,6 +122,7 @@ export default tseslint.config(
       curly: ['error', 'multi-line', 'consistent'],
       'local/visible-effects': 'error',
       'no-multi-assign': 'error',
+      'no-nested-ternary': 'error',
       'no-restricted-syntax': ['error', ...PACKED_LINES],
       'no-sequences': ['error', { allowInParentheses: false }],
       'one-var': ['error', 'never'],

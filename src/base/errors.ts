@@ -17,6 +17,8 @@ export interface ErrorDetail {
   path?: string | undefined;
   /** One sentence that tells the operator what to do. */
   hint?: string | undefined;
+  /** Identifies a refusal that a program must tell from others with the same errno (subcodes.ts). */
+  subcode?: string | undefined;
   cause?: unknown;
 }
 
@@ -26,6 +28,7 @@ export class OperatingError extends Error {
   readonly disk: string | undefined;
   readonly path: string | undefined;
   readonly hint: string | undefined;
+  readonly subcode: string | undefined;
 
   constructor(code: ErrnoName, message: string, detail: ErrorDetail = {}) {
     // Half of all lookups end in "not found". The stack trace is most of that error's cost, and of no use.
@@ -38,6 +41,7 @@ export class OperatingError extends Error {
     this.disk = detail.disk;
     this.path = detail.path;
     this.hint = detail.hint;
+    this.subcode = detail.subcode;
   }
 
   /** The positive errno(3) number. */

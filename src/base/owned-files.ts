@@ -10,6 +10,7 @@
 import { constants, link, mkdir, open, readdir, rename, rm, rmdir, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from './errors.js';
+import { ignoreAbsent } from './expected-errors.js';
 
 const { O_APPEND, O_CREAT, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, O_WRONLY } = constants;
 
@@ -30,6 +31,15 @@ function beside(path: string): string {
 /** Returns false also if the path cannot be examined. */
 export function exists(path: string): Promise<boolean> {
   return stat(path).then(() => true, orElse(false));
+}
+
+/**
+ * Works like `exists`, for a caller that would replace or delete something after a wrong "no".
+ * @throws OperatingError
+ */
+export async function existsOrThrow(path: string): Promise<boolean> {
+  const stats = await stat(path).catch(ignoreAbsent);
+  return stats !== undefined;
 }
 
 /** Returns the owner of a path if this process is root's and the path is another user's. */

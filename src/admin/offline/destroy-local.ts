@@ -6,7 +6,7 @@ import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
-import { exists } from '../../base/owned-files.js';
+import { existsOrThrow } from '../../base/owned-files.js';
 import { removeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
 import {
   daemonPaths,
@@ -40,7 +40,7 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
   const temporary = '(\\.\\d+\\.new)?';
   // The pools "a" and "a-begun" both use recover-a-begun.ostraka, and it may be the other's only index.
   const isUnique = async (other: string | undefined): Promise<boolean> =>
-    other === undefined || !(await exists(definitionPath(folders, other)));
+    other === undefined || !(await existsOrThrow(definitionPath(folders, other)));
   const patterns = [
     `${name}\\.log(\\.1)?`,
     `${literal(basename(outagesPath(folders, pool)))}(\\.new)?`,

@@ -5,7 +5,7 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
-import { exists } from '../../base/owned-files.js';
+import { existsOrThrow } from '../../base/owned-files.js';
 import { renameDurably, replacePrivateFile } from '../../pool/config/folders.js';
 import { alternativeName, type Host } from './host.js';
 import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
@@ -76,7 +76,7 @@ async function produce(
 }
 
 async function ensureKey(path: string): Promise<void> {
-  if (await exists(path)) return;
+  if (await existsOrThrow(path)) return;
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
   await replacePrivateFile(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
@@ -128,7 +128,7 @@ async function certify(host: Host, kind: 'authority' | 'host', nowMs: number): P
 }
 
 export async function ensureAuthority(host: Host, nowMs: number): Promise<void> {
-  if (!(await exists(host.files.authority))) await certify(host, 'authority', nowMs);
+  if (!(await existsOrThrow(host.files.authority))) await certify(host, 'authority', nowMs);
 }
 
 /**

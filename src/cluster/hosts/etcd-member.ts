@@ -14,7 +14,7 @@ import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
 import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { exists } from '../../base/owned-files.js';
+import { exists, existsOrThrow } from '../../base/owned-files.js';
 import type { EtcdAdmin, Member } from '../etcd/etcd-admin.js';
 import { activeHosts, type HostList, type Hosts } from '../registry/hosts.js';
 import type { Connection } from './connection.js';
@@ -48,7 +48,7 @@ export async function findEtcd(): Promise<string> {
   );
 }
 
-export const hasEtcdData = (host: Host): Promise<boolean> => exists(join(etcdFolder(host), 'member', 'wal'));
+export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));
 export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd', ETCD_STOP_MS);
 
 /** The log is copied and not renamed, because a running etcd keeps it open. */

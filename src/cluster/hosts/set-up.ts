@@ -60,6 +60,7 @@ import { askPool } from './pools.js';
 import { findProcess } from './processes.js';
 import { awaitRedundancy, awaitServices, partitionStates, storeIn, storesIn, waitingFor } from './readiness.js';
 import { finishRemoval, hostNamed, releaseDead } from './removal.js';
+import { SUBCODES } from '../../base/subcodes.js';
 
 export interface WantedHost extends Place {
   readonly cluster: string;
@@ -400,11 +401,6 @@ function isEmptyStore(offlineReason: string | null): boolean {
   return offlineReason?.includes(NO_SUPERBLOCK) === true;
 }
 
-/** Recognises a leader's refusal to give up the only copy of some data. On the wire it is an EIO like any other. */
-function wouldLoseData(code: string, message: string): boolean {
-  return code === 'EIO' && message.includes('cannot be read without');
-}
-
 /**
  * Puts the host's store into every partition: as a further one, in place of that of `old`, or in place of its own if it
  * is empty again.
@@ -433,8 +429,8 @@ async function addStore(
       ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force })
       : client.request({ verb: 'disk-add', directory, zone: null }),
   ).catch((thrown: unknown) => {
-    const { code, message } = asOperatingError(thrown);
-    if (!wouldLoseData(code, message)) throw thrown;
+    const { code, message, subcode } = asOperatingError(thrown);
+    if (subcode !== SUBCODES.wouldLoseData) throw thrown;
     return refuse(
       code,
       message,

@@ -23,6 +23,7 @@ interface Failure {
   readonly code: ErrnoName;
   readonly message: string;
   readonly hint: string | undefined;
+  readonly subcode?: string | undefined;
   readonly reason: ObjectError['reason'] | undefined;
 }
 
@@ -53,8 +54,10 @@ export async function serveCalls<M extends Methods<M>>(
       }
       return { ok: await slots.run(() => methods[name](argument)) };
     } catch (thrown) {
-      const { code, message, hint } = asOperatingError(thrown);
-      return { failure: { code, message, hint, reason: thrown instanceof ObjectError ? thrown.reason : undefined } };
+      const { code, message, hint, subcode } = asOperatingError(thrown);
+      return {
+        failure: { code, message, hint, subcode, reason: thrown instanceof ObjectError ? thrown.reason : undefined },
+      };
     }
   };
   const serve = async (socket: Socket): Promise<void> => {
@@ -90,8 +93,10 @@ async function exchange(messages: CompatibleStream, name: PropertyKey, argument:
 function resultOf(answer: Answer): unknown {
   if ('ok' in answer) return answer.ok;
   if ('again' in answer) throw new OperatingError('ECONNRESET', 'it is stopping');
-  const { code, message, hint, reason } = answer.failure;
-  throw reason === undefined ? new OperatingError(code, message, { hint }) : new ObjectError(reason, message, hint);
+  const { code, message, hint, subcode, reason } = answer.failure;
+  throw reason === undefined
+    ? new OperatingError(code, message, { hint, subcode })
+    : new ObjectError(reason, message, hint);
 }
 
 export type Calling<M extends Methods<M>> = <Name extends keyof M>(

@@ -32,6 +32,7 @@ import { MEMBERS_RETRY_MS } from '../limits.js';
 import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
+import { SUBCODES } from '../../base/subcodes.js';
 
 export interface MembershipChangerOptions extends Pick<
   ServiceDependencies,
@@ -373,6 +374,7 @@ export class MembershipChanger {
       `${plural(lost, 'blob')} cannot be read without disk ${number}, because other disks are offline or damaged`,
       {
         hint: 'Bring back this disk or the other ones.',
+        subcode: SUBCODES.wouldLoseData,
       },
     );
   }

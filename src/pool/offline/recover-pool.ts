@@ -23,7 +23,7 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { checkRoom } from '../../base/free-space.js';
 import type { Log } from '../../base/log.js';
-import { exists } from '../../base/owned-files.js';
+import { existsOrThrow } from '../../base/owned-files.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { isActive } from '../../engine/durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../engine/durability/recover/relocate.js';
@@ -174,7 +174,7 @@ export class Recovery {
 
   /** Selects the source of an interrupted recovery, and returns its description. */
   async #resumeSource(): Promise<string> {
-    if (!(await exists(this.#activeCopy))) {
+    if (!(await existsOrThrow(this.#activeCopy))) {
       throw new OperatingError('EIO', 'a recovery or an import was interrupted, and no copy of its source exists', {
         hint: 'Give the same file again with --from-index-backup FILE, or restore the newest index backup with --from-index-backup latest.',
       });

@@ -8,18 +8,20 @@ export const errorSchema = v.object({
   disk: v.optional(v.string()),
   path: v.optional(v.string()),
   hint: v.optional(v.string()),
+  subcode: v.optional(v.string()),
 });
 
 export type ErrorMessage = v.InferOutput<typeof errorSchema>;
 
 export function errorMessage(error: OperatingError): ErrorMessage {
-  const { code, message, disk, path, hint } = error;
+  const { code, message, disk, path, hint, subcode } = error;
   return {
     code,
     message,
     ...(disk !== undefined && { disk }),
     ...(path !== undefined && { path }),
     ...(hint !== undefined && { hint }),
+    ...(subcode !== undefined && { subcode }),
   };
 }
 

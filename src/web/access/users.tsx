@@ -19,6 +19,7 @@ import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts
 import type { UserReport, UserDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
 import { usedShare } from '../../admin/monitoring/api/quota-share.js';
+import { SUBCODES } from '../../base/subcodes.js';
 
 const stateOf = ({ disabled }: UserReport) => (disabled ? <Badge>Disabled</Badge> : <Badge tone="good">Active</Badge>);
 
@@ -43,11 +44,6 @@ function quotaColumn(quotas: ReadonlyMap<string, Quota>): Column<UserReport> {
   return { header: 'Quota', cell };
 }
 
-/** The daemon also sends EEXIST for a name in use, so only the option in its hint identifies this refusal. */
-function isNameOfDeletedUser(error: ApiError): boolean {
-  return error.hint?.includes('--reuse-name') === true;
-}
-
 function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [name, setName] = useState('');
   const [policies, setPolicies] = useState<string[]>([]);
@@ -56,7 +52,7 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [reuseName, setReuseName] = useState<boolean | undefined>(undefined);
   const create = async () => {
     await control({ verb: 'user-create', name, policies, groups, reuseName }).catch((error: unknown) => {
-      if (!(error instanceof ApiError) || !isNameOfDeletedUser(error)) throw error;
+      if (!(error instanceof ApiError) || error.subcode !== SUBCODES.nameOfDeletedUser) throw error;
       setReuseName(false);
       throw new ApiError(error.code, error.message, error.status);
     });

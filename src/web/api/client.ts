@@ -56,6 +56,7 @@ export class ApiError extends Error {
     message: string,
     readonly status: number,
     readonly hint?: string,
+    readonly subcode?: string,
   ) {
     super(message);
   }
@@ -72,8 +73,8 @@ async function errorOf(response: Response): Promise<ApiError> {
   const { status, headers } = response;
   const text = await response.text();
   if (text !== '' && headers.get('content-type')?.startsWith('application/json') === true) {
-    const { code, message, hint } = (JSON.parse(text) as ErrorAnswer).error;
-    return new ApiError(code, message, status, hint);
+    const { code, message, hint, subcode } = (JSON.parse(text) as ErrorAnswer).error;
+    return new ApiError(code, message, status, hint, subcode);
   }
   // The answer to a HEAD has no body. The parser's report of that has inline styles, which the content security policy
   // refuses.

@@ -8,6 +8,7 @@ import { sentence } from '../ui/format.js';
 import { Facts } from '../ui/page.js';
 import { toast } from '../ui/toast.js';
 import type { ControlRequest, AnswerOf } from '../../admin/operations.js';
+import { SUBCODES } from '../../base/subcodes.js';
 
 interface Props {
   readonly disk: DiskReport;
@@ -103,11 +104,6 @@ export function AddDialog({ onClose }: Pick<Props, 'onClose'>) {
   );
 }
 
-/** The daemon sends this refusal as EIO, like a failure of the new disk, so only its message identifies it. */
-function wouldLoseData(error: unknown): boolean {
-  return error instanceof ApiError && error.message.includes('cannot be read without disk');
-}
-
 export function ReplaceDialog({ disk, onClose, onDone }: Props) {
   const [directory, setDirectory] = useState('');
   const [refused, setRefused] = useState(false);
@@ -123,7 +119,7 @@ export function ReplaceDialog({ disk, onClose, onDone }: Props) {
       toast(`Disk ${answer.disk.number} replaces disk ${disk.number}.`);
       onDone();
     } catch (error) {
-      if (wouldLoseData(error)) setRefused(true);
+      if (error instanceof ApiError && error.subcode === SUBCODES.wouldLoseData) setRefused(true);
       throw error;
     }
   };

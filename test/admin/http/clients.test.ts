@@ -8,6 +8,7 @@ import SwaggerParser from '@apidevtools/swagger-parser';
 import { generateSource } from 'oazapfts';
 import t from 'tap';
 import ts from 'typescript';
+import { AdminClient } from '../../../src/admin/http/client.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { run } from '../../support/run.js';
 import { ApiRig } from './rig.js';
@@ -85,4 +86,12 @@ t.test('the exported client runs, and its types refuse a wrong field', async (t)
   t.same([...errorsIn('node_modules/ostraka/types/client.d.ts'), ...errorsIn('exported.ts')], []);
   t.match(errorsIn('wrong.ts'), { length: 2, 0: /'admn'/, 1: /'helth'/ });
   t.equal(await outputOf('exported.js'), 'bob true EACCES\n');
+});
+
+t.test('a refusal has a subcode if its errno is ambiguous', async (t) => {
+  const client = new AdminClient({ endpoint: rig.url, token });
+  await client.call('user-create', { name: 'former' });
+  await t.rejects(client.call('user-create', { name: 'former' }), { code: 'EEXIST', subcode: undefined });
+  await client.call('user-delete', { name: 'former' });
+  await t.rejects(client.call('user-create', { name: 'former' }), { code: 'EEXIST', subcode: 'name-of-deleted-user' });
 });

@@ -1,6 +1,6 @@
 /**
  * Writes 200,000 objects through one partition, and watches the size of etcd. Its output has the costs for
- * docs/guides/cluster.md.
+ * docs/guides/cluster-etcd.md.
  */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readdir, readFile, stat } from 'node:fs/promises';
@@ -33,7 +33,9 @@ async function write(pool: Pool, count: number, writers: number, bytes: number):
   let next = 0;
   const writer = async (): Promise<void> => {
     while (next < count) {
-      await putObject(pool, keyOf(next++), randomBytes(bytes));
+      const key = keyOf(next);
+      next++;
+      await putObject(pool, key, randomBytes(bytes));
       await pool.index.durable();
     }
   };

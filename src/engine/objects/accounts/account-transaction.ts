@@ -33,6 +33,7 @@ import {
   userNamed,
   type AccountKind,
 } from './references.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 
 const TOKEN_SECRET_BYTES = 32;
 const ROLE_ID_BYTES = 8;
@@ -136,6 +137,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
           `"${name}" is the name of a deleted user, and ACLs and policies may still grant access to it`,
           {
             hint: 'Choose another name, or add --reuse-name to give the new user that access.',
+            subcode: SUBCODES.nameOfDeletedUser,
           },
         );
       }

@@ -63,5 +63,10 @@ export interface SignInAnswer extends SessionReport {
 }
 
 export interface ErrorAnswer {
-  readonly error: { readonly code: string; readonly message: string; readonly hint?: string | undefined };
+  readonly error: {
+    readonly code: string;
+    readonly message: string;
+    readonly hint?: string | undefined;
+    readonly subcode?: string | undefined;
+  };
 }

@@ -1,0 +1,7 @@
+/** Names the refusals on which clients act, and whose errno other failures have too. The values are stable. */
+export const SUBCODES = {
+  /** EIO: some data cannot be read without the disk that is to be given up. */
+  wouldLoseData: 'would-lose-data',
+  /** EEXIST: a deleted user had this name. */
+  nameOfDeletedUser: 'name-of-deleted-user',
+} as const;
