@@ -87,3 +87,6 @@ export function randomIdText(random: Random, count: number): string {
   bytes[0] = 0xa0 + ((bytes[0] ?? 0) & 0x3f);
   return bytes.toString('hex').toUpperCase();
 }
+
+/** Disks are numbered from 1. A shard that has no place has this number. */
+export const NO_DISK: DiskNumber = 0;
