@@ -37,7 +37,7 @@ export const GATHERED_ITEMS_MAX = 10_000;
 export const RATE_LIMIT_MIN = 4096;
 /** An archive of MinIO's accounts. In base64 it must fit into one request. It holds about 10,000 keys. */
 export const IAM_ARCHIVE_BYTES_MAX = 750 * 1024;
-/** The files of such an archive, once they are unpacked. */
+/** The files of an archive of MinIO's accounts, once they are unpacked. */
 export const IAM_FILES_BYTES_MAX = 32 * 1024 * 1024;
 /** The items of all lists and objects in those files. A key has about 30, and parsing so many takes about 0.1 s. */
 export const IAM_ITEMS_MAX = 600_000;

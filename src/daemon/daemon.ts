@@ -406,7 +406,7 @@ export class Daemon {
     }
 
     // Include unlinked files, because the programs that have them open continue to use them.
-    const { namespace } = must(this.#pool, 'it is mounted');
+    const { namespace } = must(this.#pool, 'a mounted pool is open');
     await namespace.syncAll(true).catch(ignoreFailure);
     await keepGhosts(this.#options.folders, this.#options.definition, namespace.ghosts(), this.#options.keys);
     await this.#close();

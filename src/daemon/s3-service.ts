@@ -65,7 +65,7 @@ export interface S3ServiceOptions extends S3RunnerOptions {
    * changes.
    */
   readonly sharedS3Settings?: (() => S3Settings) | undefined;
-  /** Has the sockets of the last daemon, and gets those for the next while `handsOver` returns true. */
+  /** Holds the sockets of the last daemon, and gets those for the next while `handsOver` returns true. */
   readonly listeners?: KeptListeners | undefined;
   readonly handsOver: () => boolean;
 }

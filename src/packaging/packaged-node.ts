@@ -30,10 +30,9 @@ export async function identifyNode(file: string): Promise<PackagedNode> {
 export function supportWarning({ version, lts }: PackagedNode, today: Date): string | undefined {
   const end = END_OF_LIFE[parseInt(version)];
   if (lts && end !== undefined && today.toISOString().slice(0, 10) <= end) return undefined;
-  const state = !lts
-    ? 'is not an LTS release'
-    : end === undefined
-      ? 'has no known end of life'
-      : `reached its end of life on ${end}`;
+  let state: string;
+  if (!lts) state = 'is not an LTS release';
+  else if (end === undefined) state = 'has no known end of life';
+  else state = `reached its end of life on ${end}`;
   return `the package contains Node ${version}, which ${state}. Choose a supported LTS release with "npm run package -- --node FILE".`;
 }

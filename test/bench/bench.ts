@@ -56,7 +56,12 @@ const { values: options } = parseArgs({
   },
 });
 
-const size = options.tiny ? 'tiny' : options.quick ? 'quick' : 'full';
+function chosenSize(): 'tiny' | 'quick' | 'full' {
+  if (options.tiny) return 'tiny';
+  return options.quick ? 'quick' : 'full';
+}
+
+const size = chosenSize();
 const rounds = Number(options.rounds ?? (size === 'full' ? 3 : 1));
 const limitSeconds = Number(options.limit ?? (size === 'full' ? 120 : 60));
 const DISK_BYTES = { full: 4 * 1024 ** 3, quick: 2 * 1024 ** 3, tiny: 256 * 1024 ** 2 }[size];

@@ -30,7 +30,9 @@ const { values } = parseArgs({
 });
 const MiB = 1024 ** 2;
 const bigMiB = values.quick ? 512 : 2048;
-const turns = values['heal-only'] ? 0 : values.quick ? 3 : 6;
+let turns = 6;
+if (values['heal-only']) turns = 0;
+else if (values.quick) turns = 3;
 const TURN_MS = 5000;
 async function dataOf(pool: TestPool, verb: string): Promise<{ state: string; done_bytes: number }> {
   const { stdout } = await pool.ostraka([verb, pool.name, '--status', '--json'], { limitMs: 60_000 });

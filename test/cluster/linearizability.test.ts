@@ -87,12 +87,10 @@ function simulate(random: Random, count: number): Operation[] {
     const own = `v${index}`;
     const kind = random.below(8);
     const refused = seen !== value;
-    const action: Action =
-      kind < 3
-        ? { kind: 'get', value }
-        : kind < 6
-          ? { kind: 'write', value: kind === 3 ? null : own }
-          : { kind: 'swap', expected: seen, value: own, refused };
+    let action: Action;
+    if (kind < 3) action = { kind: 'get', value };
+    else if (kind < 6) action = { kind: 'write', value: kind === 3 ? null : own };
+    else action = { kind: 'swap', expected: seen, value: own, refused };
     const writes = action.kind === 'write' || (action.kind === 'swap' && !refused);
     const unknown = writes && random.below(10) === 0;
     if (action.kind === 'get') seen = value;

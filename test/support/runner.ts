@@ -127,7 +127,10 @@ function report(run: TestRun, { passed, seconds, stdout, stderr }: Outcome): boo
 async function main(): Promise<void> {
   const all = await allRuns();
   const runs = select(all);
-  const jobs = Number(values.jobs ?? (share !== undefined ? SHARE_JOBS : runs.some(({ long }) => long) ? 1 : JOBS));
+  let defaultJobs = JOBS;
+  if (share !== undefined) defaultJobs = SHARE_JOBS;
+  else if (runs.some(({ long }) => long)) defaultJobs = 1;
+  const jobs = Number(values.jobs ?? defaultJobs);
   if (!Number.isInteger(jobs) || jobs < 1) refuse('--jobs needs a positive whole number.');
   if (share !== undefined) {
     print(`Share ${share} of ${SHARES}. To repeat it at this commit: npm test -- --share ${share}`);

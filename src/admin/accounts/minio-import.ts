@@ -196,7 +196,14 @@ class Importer {
     );
     return edit.accessKeys().filter(({ id, user: name, disabled, expiresSeconds = Infinity }) => {
       const user = edit.user(name);
-      if (user?.disabled !== false || disabled || expiresSeconds <= edit.nowSeconds || users.has(id) || keys.has(id)) {
+      if (
+        user === undefined ||
+        user.disabled ||
+        disabled ||
+        expiresSeconds <= edit.nowSeconds ||
+        users.has(id) ||
+        keys.has(id)
+      ) {
         return false;
       }
       // No archive has the root user's own key.
@@ -264,7 +271,7 @@ class Importer {
   }
 
   /** Returns the names in the pool. MinIO ignores an attached policy that no longer exists. */
-  #attached(names: readonly string[] = []): string[] {
+  #attachedPolicies(names: readonly string[] = []): string[] {
     const existing = names.filter((name) => this.archive['policies.json'].has(name));
     for (const name of existing) this.#need('policy', name);
     return existing.map(storedName);
@@ -295,7 +302,7 @@ class Importer {
       }
       if (stored !== name) warn(`its name here is "${stored}"`);
       if (!isEnabled) warn('it is disabled in MinIO, so it gets no policies');
-      const policies = isEnabled ? this.#attached(this.archive['group_mappings.json'].get(name)) : [];
+      const policies = isEnabled ? this.#attachedPolicies(this.archive['group_mappings.json'].get(name)) : [];
       return this.#store(
         edit.group(stored),
         (found) => isSameList(found.policies, policies),
@@ -317,7 +324,7 @@ class Importer {
         refuse('EEXIST', 'the pool has another user with this name');
       }
 
-      const policies = this.#attached(this.archive['user_mappings.json'].get(name));
+      const policies = this.#attachedPolicies(this.archive['user_mappings.json'].get(name));
       const memberships = [...(this.#groupsOf.get(name) ?? [])];
       for (const group of memberships) this.#need('group', group);
       const stopping = memberships.find((group) => this.archive['groups.json'].get(group)?.status !== 'enabled');

@@ -118,7 +118,7 @@ export interface RestOfCluster {
   partitions(): number;
   readonly shared?: ClusterAlerts | undefined;
   readonly ranges: RangeControl;
-  /** Has another partition answer a request by itself. */
+  /** Asks another partition to answer a request by itself. */
   ask(partition: number, request: Readonly<Record<string, unknown>> & { readonly verb: string }): Promise<unknown>;
   /** @throws OperatingError ENOENT unless the cluster has this partition */
   existing(partition: number): number;

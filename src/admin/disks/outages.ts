@@ -185,8 +185,8 @@ async function refuseNeededForReads(pool: Pool, number: number): Promise<void> {
   if (blobs > 0) throw needed(number, `${plural(blobs, 'blob')} could not be read without it`);
   // The count misses blobs that were written in the meantime. Those have enough shards elsewhere if the other disks
   // stayed online.
-  const now = otherDisks(pool, number).map(({ disk }) => disk);
-  if (others.some((disk) => !now.includes(disk))) throw needed(number, 'another disk has just gone offline');
+  const stillOnline = otherDisks(pool, number).map(({ disk }) => disk);
+  if (others.some((disk) => !stillOnline.includes(disk))) throw needed(number, 'another disk has just gone offline');
 }
 
 /**

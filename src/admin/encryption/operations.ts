@@ -1,5 +1,6 @@
 /**
- * The operations on key slots. They carry only wrapped keys: the command derives keys from passphrases, not the daemon.
+ * The operations on key slots. They carry only wrapped keys. The command derives the key from a passphrase itself, so
+ * these requests never contain one.
  */
 import * as v from 'valibot';
 import { type KeySlot, keySlotListSchema, macSchema } from '../../base/crypto/key-slot-format.js';
@@ -40,6 +41,7 @@ export const encryptionOperations = [
     route: 'one',
     access: 'named',
     changes: true,
+    // `base` is the MAC of the list that the caller has seen. The change is refused if the list has changed since.
     request: { action, base: macSchema, lastNumber, slots, proof: macSchema },
     answer: v.object({
       added_slots: v.array(count),

@@ -3,6 +3,7 @@
  * extended attributes.
  */
 import * as v from 'valibot';
+import { NO_DISK } from '../../base/data/ids.js';
 import { systemClock } from '../../base/async/clock.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { count, about, text, flag, type Infer, integer } from '../../base/data/schemas.js';
@@ -71,7 +72,7 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
     content_bytes: contentBytesOf(location),
     stored_bytes: location.bytes,
     ...(location.loan && { lender: location.loan.lender }),
-    shards: location.shards.map(({ disk }) => (disk === 0 ? null : disk)),
+    shards: location.shards.map(({ disk }) => (disk === NO_DISK ? null : disk)),
   }));
   const named = new Set(blobs.flatMap(({ shards }) => shards));
   const row = await metadataStore.inode(ino);
@@ -119,7 +120,7 @@ export async function describeInode(pool: Pool, ino: number, name: string): Prom
       codes.add(codeOf(location));
       blobs.add(location.blob);
       for (const { disk } of location.shards) {
-        if (disk !== 0) disks.add(disk);
+        if (disk !== NO_DISK) disks.add(disk);
       }
     }
     from = page.next;

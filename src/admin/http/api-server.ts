@@ -66,7 +66,10 @@ export class ApiServer {
     const name = path.slice(API_PATH.length);
     if (name === 'openapi.json' && isRead(request)) {
       await request.admit(undefined);
-      this.#document ??= Buffer.from(JSON.stringify(openApiDocument(table, await packageVersion())));
+      if (this.#document === undefined) {
+        const document = openApiDocument(table, await packageVersion());
+        this.#document = Buffer.from(JSON.stringify(document));
+      }
       return bytesResponse(200, 'application/json', this.#document);
     }
 

@@ -150,7 +150,7 @@ export class BackupCopies {
       let copy = whole && { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) };
       if (data === undefined) copy ??= await this.#read(candidate, range);
       const part = data ?? copy?.data;
-      if (part?.length !== length || copy?.data.equals(part) === false) return undefined;
+      if (part?.length !== length || (copy !== undefined && !copy.data.equals(part))) return undefined;
       if (!isSame && copy !== undefined && (copy.size !== inode.size || !sameTime(copy.mtime, inode.mtime))) {
         return undefined;
       }

@@ -76,7 +76,9 @@ interface Dependencies {
 async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Dependencies): Promise<void> {
   let candidates: Candidate[] | undefined;
   const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
-    if (lostBytesOf(lost.pieces) === 0) return Buffer.concat(lost.pieces.flatMap(({ data }) => data ?? []));
+    if (lostBytesOf(lost.pieces) === 0) {
+      return Buffer.concat(lost.pieces.map(({ data }) => data).filter((data) => data !== undefined));
+    }
     candidates ??= await copies.candidatesFor(file);
     for (const candidate of candidates) {
       const data = await copies.fetch(file, lost, candidate);

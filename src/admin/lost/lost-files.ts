@@ -135,6 +135,6 @@ function joined(pieces: readonly Piece[]): Piece[] {
   }
   return runs.map((run) => ({
     bytes: run.reduce((sum, { bytes }) => sum + bytes, 0),
-    data: run[0]?.data && Buffer.concat(run.flatMap(({ data }) => data ?? [])),
+    data: run[0]?.data && Buffer.concat(run.map(({ data }) => data).filter((data) => data !== undefined)),
   }));
 }

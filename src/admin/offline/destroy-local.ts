@@ -50,11 +50,13 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
   const shorterName = /^(.+)-begun$/.exec(pool.name)?.[1];
   if (await isUnique(shorterName)) patterns.push(`recover-${name}\\.ostraka${temporary}`);
   if (await isUnique(`${pool.name}-begun`)) patterns.push(`recover-${name}-begun\\.ostraka${temporary}`);
+  const auditName = basename(poolPaths(folders, pool.name).audit);
+  const eventsName = basename(eventFolder(folders, pool));
   return {
     files: oneOf(...patterns),
     directories: [
-      [oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }],
-      [oneOf(literal(basename(eventFolder(folders, pool)))), { files: EVENT_FILE_NAME }],
+      [oneOf(literal(auditName)), { files: AUDIT_FILE_NAME }],
+      [oneOf(literal(eventsName)), { files: EVENT_FILE_NAME }],
     ],
   };
 }

@@ -93,10 +93,10 @@ export class ControlClient implements Client {
   }
 
   async #receive(): Promise<never> {
-    for (;;) await this.#answered(await this.#messages.readLine());
+    for (;;) await this.#handleAnswer(await this.#messages.readLine());
   }
 
-  async #answered(line: string): Promise<void> {
+  async #handleAnswer(line: string): Promise<void> {
     if (this.#waiting.length === 0) return;
     const { success, output } = v.safeParse(answerSchema, JSON.parse(line));
     // The request waits until its payload has arrived, so that it learns of a daemon that exits meanwhile.

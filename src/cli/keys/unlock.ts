@@ -53,7 +53,7 @@ async function readSuperblocks(folders: Folders, definition: PoolDefinition): Pr
 }
 
 export function slotListsOf(superblocks: readonly Superblock[]): KeySlotList[] {
-  return superblocks.flatMap(({ keySlots }) => keySlots ?? []);
+  return superblocks.map(({ keySlots }) => keySlots).filter((list) => list !== undefined);
 }
 
 /**

@@ -66,7 +66,7 @@ export class Output {
 
   /** Prints a labelled value, wrapped on a terminal. */
   field(label: string, text: string): void {
-    const lines = this.#wrapped(text, LABEL_COLUMNS + 2);
+    const lines = this.#wrapLines(text, LABEL_COLUMNS + 2);
     this.#printRendered(lines.map((line, i) => `${render(i === 0 ? label : '').padStart(LABEL_COLUMNS)}  ${line}`));
   }
 
@@ -78,7 +78,7 @@ export class Output {
 
   /** Prints sentences, wrapped on a terminal. A command that the user should copy belongs in `line`. */
   paragraph(text: string, indent = 0): void {
-    this.#printRendered(this.#wrapped(text, indent).map((line) => ' '.repeat(indent) + line));
+    this.#printRendered(this.#wrapLines(text, indent).map((line) => ' '.repeat(indent) + line));
   }
 
   /**
@@ -95,12 +95,14 @@ export class Output {
    * @param kept the camelCase fields that a release printed, which stay beside their twins
    */
   json(value: unknown, kept?: ReadonlySet<string>): void {
-    this.#write(this.out, `${printableJson(JSON.stringify(withSnakeCase(value, kept), undefined, 2))}\n`);
+    const text = JSON.stringify(withSnakeCase(value, kept), undefined, 2);
+    this.#write(this.out, `${printableJson(text)}\n`);
   }
 
   /** Prints one of a series of JSON documents, on one line. */
   jsonLine(value: unknown): void {
-    this.#write(this.out, `${printableJson(JSON.stringify(withSnakeCase(value)))}\n`);
+    const text = JSON.stringify(withSnakeCase(value));
+    this.#write(this.out, `${printableJson(text)}\n`);
   }
 
   /**
@@ -254,7 +256,7 @@ export class Output {
   }
 
   /** In a pipe a sentence stays on one line, so that grep finds it. */
-  #wrapped(text: string, indent: number): string[] {
+  #wrapLines(text: string, indent: number): string[] {
     return this.out.isTTY === true ? wrapWords(render(text), columnsOf(this.out, this.env) - indent) : [render(text)];
   }
 

@@ -103,7 +103,8 @@ function lineView(sink: TextSink): ProgressView {
     show(progress) {
       if (systemClock.monotonicMs() < nextMs) return;
       nextMs = systemClock.monotonicMs() + LINE_INTERVAL_MS;
-      sink.write(`${printable(joined([progress.label], describeProgress(progress)))}\n`);
+      const line = joined([progress.label], describeProgress(progress));
+      sink.write(`${printable(line)}\n`);
     },
     end: () => undefined,
   };

@@ -94,12 +94,9 @@ export class Credentials {
     if (chain === undefined) return undefined;
     const { validFrom, validTo } = validityOf(chain);
     const nowMs = this.clock.now().seconds * 1000;
-    const state =
-      nowMs > Date.parse(validTo)
-        ? `expired on ${validTo}`
-        : nowMs < Date.parse(validFrom)
-          ? `is valid only from ${validFrom}`
-          : '';
+    let state = '';
+    if (nowMs > Date.parse(validTo)) state = `expired on ${validTo}`;
+    else if (nowMs < Date.parse(validFrom)) state = `is valid only from ${validFrom}`;
     if (state === '') return undefined;
     return `the client certificate from ${this.settings.certFile ?? ''} ${state}${this.#unreadable === undefined ? '' : `, and ${this.#unreadable}`}`;
   }

@@ -106,21 +106,21 @@ export class Endpoint {
    * @throws EtcdFailure
    */
   async call<M extends Method>(method: M, request: object, limitMs: number): Promise<Responses[M]> {
-    for (let repeated = false; ; repeated = true) {
+    for (let attempt = 1; ; attempt++) {
       const access = this.#access;
       try {
         return await this.#callWithToken(method, request, limitMs);
       } catch (thrown) {
         const failure = etcdFailure(this.url, thrown);
         if (failure.code === 'ENOTCONN' || failure.code === 'EACCES') await this.#renewAccess();
-        if (repeated || access === this.#access || !failure.unsent) throw this.#explain(failure);
+        if (attempt > 1 || access === this.#access || !failure.unsent) throw this.#explain(failure);
       }
     }
   }
 
   /** Repeats a request once with a new token if the token has expired. */
   async #callWithToken<M extends Method>(method: M, request: object, limitMs: number): Promise<Responses[M]> {
-    for (let renewed = false; ; renewed = true) {
+    for (let attempt = 1; ; attempt++) {
       const token = this.#login();
       try {
         return await this.#unary(method, await token, request, limitMs);
@@ -129,7 +129,7 @@ export class Endpoint {
         // A client without a token learns in this way that authentication was switched on.
         if (!isExpiredToken(failure) && !isMissingToken(failure)) throw failure;
         if (this.#token === token) this.#token = undefined;
-        if (renewed) throw failure;
+        if (attempt > 1) throw failure;
       }
     }
   }

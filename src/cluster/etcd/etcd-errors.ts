@@ -87,8 +87,10 @@ export function etcdFailure(url: string, thrown: unknown): EtcdFailure {
   if (thrown instanceof EtcdFailure) return thrown;
   crashOnBug(thrown);
   const details = (thrown as { details?: unknown } | null)?.details;
-  const text =
-    typeof details === 'string' && details !== '' ? details : thrown instanceof Error ? thrown.message : String(thrown);
+  let text: string;
+  if (typeof details === 'string' && details !== '') text = details;
+  else if (thrown instanceof Error) text = thrown.message;
+  else text = String(thrown);
   const reason = printable(
     text
       .replace(/^No connection established\. Last error: (Error: )?/, '')

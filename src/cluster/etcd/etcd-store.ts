@@ -58,7 +58,7 @@ export class EtcdStore implements KeyValueStore {
 
   readonly #range: ReadRange = async (read, revision) => {
     const { header, kvs } = await this.#repeatable('KV/Range', { ...this.#rangeRequest(read), revision });
-    return { revision: Number(header.revision), values: kvs.map((value) => this.#stored(value)) };
+    return { revision: Number(header.revision), values: kvs.map((value) => this.#toStoredValue(value)) };
   };
 
   async #transact(
@@ -82,7 +82,7 @@ export class EtcdStore implements KeyValueStore {
       succeeded: response.succeeded,
       revision: Number(response.header.revision),
       values: operations.map((operation, index) =>
-        'get' in operation ? read(index).map((value) => this.#stored(value)) : [],
+        'get' in operation ? read(index).map((value) => this.#toStoredValue(value)) : [],
       ),
     };
   }
@@ -192,7 +192,7 @@ export class EtcdStore implements KeyValueStore {
       }
       if (response.canceled) throw etcdFailure(endpoint.url, response.cancelReason || 'the watch was cancelled');
       const changes = response.events
-        .map(({ type, kv }) => ({ ...this.#stored(kv), deleted: type === 'DELETE' }))
+        .map(({ type, kv }) => ({ ...this.#toStoredValue(kv), deleted: type === 'DELETE' }))
         .filter(({ modRevision }) => modRevision >= from);
       if (changes.length > 0) yield changes;
     }
@@ -202,7 +202,7 @@ export class EtcdStore implements KeyValueStore {
     return Buffer.from(this.#prefix + key);
   }
 
-  #stored({ key, value, createRevision, modRevision }: KeyValue): StoredValue {
+  #toStoredValue({ key, value, createRevision, modRevision }: KeyValue): StoredValue {
     return {
       key: key.toString().slice(this.#prefix.length),
       value,

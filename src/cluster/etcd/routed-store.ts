@@ -24,7 +24,10 @@ const countSchema = v.pipe(v.string(), v.parseJson(), v.object({ partitions: v.n
 export function keysOf(conditions: readonly Condition[], operations: readonly Operation[]): string[] {
   return [
     ...conditions.map(({ key }) => key),
-    ...operations.map((each) => ('put' in each ? each.put : 'get' in each ? each.get : each.delete)),
+    ...operations.map((each) => {
+      if ('put' in each) return each.put;
+      return 'get' in each ? each.get : each.delete;
+    }),
   ];
 }
 

@@ -95,7 +95,7 @@ export class LeaderLink {
     const { peers, partition } = this.#options;
     const endMs = peers.clock.monotonicMs() + LEADER_WAIT_MS;
     for (let failures = 1; ; failures++) {
-      const answer = await this.#slots.run(() => this.#connected().then(attempt, notConnected));
+      const answer = await this.#slots.run(() => this.#ensureSession().then(attempt, notConnected));
       if ('ok' in answer) return answer.ok;
       if ('code' in answer) throw new OperatingError(answer.code, answer.message);
       if (answer.ran && !repeatable) {
@@ -122,7 +122,7 @@ export class LeaderLink {
     this.#session?.socket.destroy();
   }
 
-  #connected(): Promise<Session> {
+  #ensureSession(): Promise<Session> {
     if (this.#closed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
     if (this.#session?.ended === false) return Promise.resolve(this.#session);
     this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined));

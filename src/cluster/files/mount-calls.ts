@@ -70,7 +70,7 @@ export class MountCalls {
     statfs: (ino) => this.namespace.statfs(ino),
     open: async (chosen, ino, flags, caller) => {
       if (opensForWrite(flags) || truncatesOnOpen(flags)) this.checkWritable();
-      if (this.#isNew(chosen)) await this.#opened(chosen, ino, await this.namespace.open(ino, flags, caller));
+      if (this.#isNew(chosen)) await this.#keepOpenFile(chosen, ino, await this.namespace.open(ino, flags, caller));
     },
     hold: async (chosen, ino) => {
       if (this.#isNew(chosen)) {
@@ -108,10 +108,11 @@ export class MountCalls {
     link: (ino, parent, name, caller) => this.#made(this.namespace.link(ino, parent, name, local(caller))),
     create: async (chosen, parent, name, mode, flags, caller) => {
       if (!this.#isNew(chosen)) refuse('EBADF', 'the handle is in use');
-      const { attributes, handle } = await (name === undefined
-        ? this.namespace.createUnnamed(parent, mode, flags, local(caller))
-        : this.namespace.create(parent, name, mode, flags, local(caller)));
-      await this.#opened(chosen, attributes.ino, handle);
+      const { attributes, handle } =
+        name === undefined
+          ? await this.namespace.createUnnamed(parent, mode, flags, local(caller))
+          : await this.namespace.create(parent, name, mode, flags, local(caller));
+      await this.#keepOpenFile(chosen, attributes.ino, handle);
       return this.#forgotten(attributes);
     },
     write: (chosen, offset, data, caller) => this.namespace.write(...this.#file(chosen), offset, data, local(caller)),
@@ -148,7 +149,7 @@ export class MountCalls {
     return this.#open.size < OPEN_FILES_MAX || refuse('ENFILE', 'the mount has too many open files');
   }
 
-  #opened(chosen: Handle, ino: Ino, handle: Handle): Awaitable<void> {
+  #keepOpenFile(chosen: Handle, ino: Ino, handle: Handle): Awaitable<void> {
     return this.#keep(chosen, { ino, handle, release: () => this.namespace.release(ino, handle) });
   }
 

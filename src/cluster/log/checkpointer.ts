@@ -193,9 +193,8 @@ export class Checkpointer {
       await this.#recording.enqueue(() => this.#refresh());
       while (this.#isFullRunDue || positionOf(this.#checkpoint) < position) {
         const increment = await this.#nextIncrement();
-        await (increment === undefined
-          ? this.#writeFull({})
-          : this.#stores.write(increment, (run) => this.#record(run)));
+        if (increment === undefined) await this.#writeFull({});
+        else await this.#stores.write(increment, (run) => this.#record(run));
       }
     });
   }
@@ -324,7 +323,8 @@ export class Checkpointer {
     const due = isComplete(this.#checkpoint) ? [...dueMerges(runs, clock.now().seconds, mergeRuns), ...copies] : [];
     const unused = new Set(this.#merges.keys());
     for (const merge of due) {
-      const kind = merge.runs.length === 1 ? 'copy' : merge.runs[0]?.from === undefined ? 'full' : merge.level;
+      const mergeKind = merge.runs[0]?.from === undefined ? 'full' : merge.level;
+      const kind = merge.runs.length === 1 ? 'copy' : mergeKind;
       const attempts = this.#merges.get(kind) ?? {
         failure: undefined,
         failures: 0,
@@ -402,7 +402,9 @@ export class Checkpointer {
       const before = this.#checkpoint;
       const continues = run.from === undefined || run.from.chain === before.runs.at(-1)?.point.chain;
       if (!(replaces?.every((each) => hasRun(before.runs, each)) ?? continues)) return;
-      const kept = alone ? run : replaces === undefined ? this.#trimmedWith(run) : before.trimmed;
+      let kept = before.trimmed;
+      if (alone) kept = run;
+      else if (replaces === undefined) kept = this.#trimmedWith(run);
       this.#isUncertain = true;
       this.#checkpoint = await recordRun(
         leadership,

@@ -136,12 +136,10 @@ export class HighWaterMarks {
     const log = this.#log;
     const isMember = log?.disks.membership.members.some(({ directory }) => directory === address) === true;
     if (!isMember && !this.#options.addresses.includes(address)) return undefined;
-    const wanted =
-      log === undefined || !isMember
-        ? 0
-        : call === 'delete'
-          ? log.durablePoint().position
-          : this.#state.head.point.position + 1;
+    let wanted = 0;
+    if (log !== undefined && isMember) {
+      wanted = call === 'delete' ? log.durablePoint().position : this.#state.head.point.position + 1;
+    }
     if ((this.#stores.get(address)?.position ?? -1) >= wanted) return undefined;
     return this.#reach(address, wanted).catch((thrown: unknown) => {
       // Deletions must work in a full store.

@@ -61,7 +61,7 @@ export class HistoryCompactor {
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (error.code === 'EACCES') {
-        await this.#refused(pending.first, pending.last).catch(ignoreFailure);
+        await this.#handleRefusal(pending.first, pending.last).catch(ignoreFailure);
       } else {
         this.trouble = new OperatingError(error.code, `etcd's history could not be compacted: ${error.message}`, {
           hint: error.hint,
@@ -71,7 +71,7 @@ export class HistoryCompactor {
     }
   }
 
-  async #refused(first: Due, last: Due): Promise<void> {
+  async #handleRefusal(first: Due, last: Due): Promise<void> {
     const { kv, clock, log, logBytesMax } = this.#options;
     if (!this.#warned) log('warn', `etcd does not let this node compact its history. ${COMPACTION_HINT}`);
     this.#warned = true;

@@ -98,7 +98,10 @@ async function verifyShared(options: CheckpointerOptions, witness: number, pause
   const failure = await failureOf(async () => {
     const checkpoint = await readCheckpoint(options);
     // Until the first checkpoint, the log is the whole index.
-    if (checkpoint.runs.length === 0) return void parts.push({ part: 'replica', disk: witness, ...log });
+    if (checkpoint.runs.length === 0) {
+      parts.push({ part: 'replica', disk: witness, ...log });
+      return;
+    }
     for (const { number, directory, state } of disks.membership.members) {
       if (state === 'failed' || !keptRuns(checkpoint).some(({ stores }) => stores.includes(directory))) continue;
       const outcome = await outcomeOf(() => {

@@ -148,9 +148,8 @@ export async function restore(options: RestoreOptions, state: LogState, checkpoi
   const reached = reachedInLog(replica.point, state, checkpoint);
   const lacking = runs.filter(({ point }) => point.position > (reached?.position ?? positionOf(checkpoint)));
   try {
-    await (lacking[0]?.from === undefined
-      ? applyRuns(options, runs, trimmed)
-      : applyRuns(options, lacking, trimmed, reached));
+    if (lacking[0]?.from === undefined) await applyRuns(options, runs, trimmed);
+    else await applyRuns(options, lacking, trimmed, reached);
   } catch (thrown) {
     const { message } = asOperatingError(thrown);
     checkSignal(options);

@@ -119,7 +119,10 @@ export async function* readRun(access: RunAccess, run: Run): AsyncGenerator<read
 
 /** @throws OperatingError as `readRun` */
 export async function verifyRun(access: RunAccess, run: Run): Promise<void> {
-  for (const pages = readRun(access, run); (await pages.next()).done !== true;);
+  // Reading a page verifies it.
+  const pages = readRun(access, run);
+  let page = await pages.next();
+  while (page.done !== true) page = await pages.next();
 }
 
 /** Of the rows with one key, that of the last source counts. It holds one page of each source. */
@@ -160,7 +163,7 @@ async function* mergePages(
 
 /** Returns the run that has the effect of several consecutive ones. */
 export function mergedContent(access: RunAccess, runs: readonly Run[], level = 0): RunContent {
-  const { point, seconds, logBytes } = must(runs.at(-1), 'there is a run');
+  const { point, seconds, logBytes } = must(runs.at(-1), 'the list of runs is not empty');
   return {
     from: runs[0]?.from,
     point,

@@ -411,7 +411,7 @@ export class ClusterNode {
     if (operation.on === 'service') {
       const run = (): unknown => operation.run(this.#service(asked), request, call);
       const isAuditedHere = isChange(call) && operation.audit?.byLeader !== true;
-      return isAuditedHere ? this.#audited(call, run) : run();
+      return isAuditedHere ? this.#runAudited(call, run) : run();
     }
 
     const ask: AskLeader = (partition, work) => this.#askLeader(partition, call, work);
@@ -477,7 +477,7 @@ export class ClusterNode {
   }
 
   /** Records a request that the node carries out itself. The leaders record the others. */
-  #audited(call: Call, action: () => unknown): Promise<unknown> {
+  #runAudited(call: Call, action: () => unknown): Promise<unknown> {
     const { folders, cluster, keys, log } = this.#options;
     const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
     const cipher = cipherFor('audit', { keys, random: systemRandom });

@@ -62,10 +62,8 @@ export class BucketMap {
   encode(layout: Layout): Buffer {
     if (!isSplit(layout)) return Buffer.from(String(layout.primary));
     const plain = encodeRecord(layout);
-    return Buffer.concat([
-      Buffer.from(`${layout.primary}\n`),
-      this.#cipher?.seal(plain, Buffer.from(this.keyOf(layout.name) ?? '')) ?? plain,
-    ]);
+    const record = this.#cipher?.seal(plain, Buffer.from(this.keyOf(layout.name) ?? '')) ?? plain;
+    return Buffer.concat([Buffer.from(`${layout.primary}\n`), record]);
   }
 
   /** Sorts partitions by how many buckets and ranges they have, the emptiest first. */

@@ -61,7 +61,8 @@ export async function serveCalls<M extends Methods<M>>(
     }
   };
   const serve = async (socket: Socket): Promise<void> => {
-    for (const messages = messagesOf(socket); ;) {
+    const messages = messagesOf(socket);
+    for (;;) {
       const { call, payload } = await messages.read();
       const answered = answer(deserialize(payload) as Parameters<typeof answer>[0]);
       const written = answered.then((value) => messages.write({ call, payload: serialize(value) }));

@@ -59,7 +59,8 @@ export class Peers {
    * @throws OperatingError ENOTCONN; ECANCELED if `signal` has aborted
    */
   async connect(partition: number, service: string, signal?: AbortSignal): Promise<Socket> {
-    for (const hold = new Hold(this.view, this.clock); ;) {
+    const hold = new Hold(this.view, this.clock);
+    for (;;) {
       if (signal?.aborted === true || this.#closed) throw new OperatingError('ECANCELED', 'the request was cancelled');
       try {
         return await this.attempt(partition, service);

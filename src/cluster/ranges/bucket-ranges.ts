@@ -29,7 +29,7 @@ export interface BucketRangesOptions {
   readonly dependencies: RangeDependencies;
   readonly map: BucketMap;
   readonly leadership: Leadership;
-  /** Has the leader of another partition run `answer`. */
+  /** Asks the leader of another partition to run `answer`. */
   readonly ask: (partition: number, question: Question) => Promise<Answer>;
   /** Resolves once a checkpoint has all that is committed. */
   readonly checkpoint: () => Promise<void>;

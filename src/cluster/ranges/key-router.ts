@@ -28,8 +28,9 @@ export class KeyRouter {
     return (given, wanted) =>
       this.inRange(bucket, wanted.start, async (range) => {
         const options = { ...given, span: intersection(range, wanted) };
+        const listing = range.partition === this.context.partition ? local(options) : remote(range.partition, options);
         return {
-          page: await (range.partition === this.context.partition ? local(options) : remote(range.partition, options)),
+          page: await listing,
           end: range.end,
         };
       });

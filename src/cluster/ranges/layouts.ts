@@ -131,8 +131,9 @@ export class Layouts {
   async change({ layout, revision }: Entry, changes: Partial<Layout>): Promise<Layout> {
     const { clock, checkRunning } = this.options;
     // The time lets the layouts of a new bucket outrank those of a deleted one with its name.
-    const next = { ...layout, ...changes, generation: Math.max(layout.generation + 1, Math.floor(toMs(clock.now()))) };
-    for (; ; await clock.sleep(BACKOFF.maxMs)) {
+    const nowMs = Math.floor(toMs(clock.now()));
+    const next = { ...layout, ...changes, generation: Math.max(layout.generation + 1, nowMs) };
+    for (;;) {
       try {
         if ((await this.#write(next, revision)) !== undefined) return next;
         await this.find(layout.name);
@@ -142,6 +143,7 @@ export class Layouts {
         if (isErrno(thrown, 'ESTALE')) throw thrown;
         checkRunning();
       }
+      await clock.sleep(BACKOFF.maxMs);
     }
     return this.known(layout.name)?.generation === next.generation ? next : changedMeanwhile(layout.name);
   }

@@ -162,7 +162,11 @@ export class Primary implements BucketSharing {
 
   async #run(name: string): Promise<void> {
     try {
-      for (let goesOn = true; goesOn; this.failures.delete(name)) goesOn = await this.#step(name);
+      let goesOn = true;
+      while (goesOn) {
+        goesOn = await this.#step(name);
+        this.failures.delete(name);
+      }
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (this.failures.get(name)?.code !== error.code) {
@@ -182,7 +186,8 @@ export class Primary implements BucketSharing {
     if (move === undefined || layout.primary !== partition) return false;
     await checkDecided(this.context);
     if (next === undefined) {
-      await (rangesOf(layout, partition).length === 0 ? this.#resign(layout) : this.#end(layout));
+      if (rangesOf(layout, partition).length === 0) await this.#resign(layout);
+      else await this.#end(layout);
     } else {
       await this.#unlessChanged(layout, async () => {
         await this.#tell([move.to, next.partition], 'follow', name);

@@ -1,8 +1,10 @@
 /**
- * Spares the first etcd the check of the accounts that precedes each request. Partition 0 repeats the announcement of
- * each change in the further etcds, and their partitions ask the first one only after such a notice, or when their last
- * answer is old. An etcd that is down or full cannot take a notice, and must not prevent the revocation of a key, so
- * partition 0 then waits until all answers have expired.
+ * Before each request, a partition checks whether the accounts have changed. Changes are announced in the cluster's
+ * first etcd, and this module keeps the partitions that use a further etcd from asking the first one every time.
+ *
+ * For each change, partition 0 writes a notice into every further etcd. A partition reuses the first etcd's last answer
+ * until it sees a new notice, or the answer expires. An etcd that is down or full cannot take a notice. That must not
+ * prevent the revocation of a key, so partition 0 then waits until all answers have expired.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
@@ -27,14 +29,17 @@ export class AccountNotices {
     const used = ((await kv.logEtcds?.all()) ?? []).filter(({ partitions }) => partitions.length > 0);
     const notice = { put: ACCOUNTS_NOTICE_KEY, value: new Uint8Array(0) };
     const outcomes = await Promise.all(used.map((each) => each.kv.transact([], [notice]).catch(ignoreFailure)));
-    if (outcomes.includes(undefined)) await clock.sleep(Math.max(0, expiredMs - clock.monotonicMs()));
+    const hasMissedAnEtcd = outcomes.includes(undefined);
+    if (hasMissedAnEtcd) await clock.sleep(Math.max(0, expiredMs - clock.monotonicMs()));
   }
 
   /** Returns a revision of the announcements that covers every acknowledged change. @param read asks the first etcd */
   async revision(read: () => Promise<number>): Promise<number> {
     const own = await this.kv.logEtcds?.of(this.partition);
     if (own === undefined) return read();
-    const notice = (await own.transact([], [{ get: ACCOUNTS_NOTICE_KEY }])).values[0]?.[0]?.modRevision ?? 0;
+    const { values } = await own.transact([], [{ get: ACCOUNTS_NOTICE_KEY }]);
+    const storedNotice = values[0]?.[0];
+    const notice = storedNotice?.modRevision ?? 0;
     const askedMs = this.clock.monotonicMs();
     if (this.#last?.notice !== notice || askedMs - this.#last.askedMs >= ACCOUNTS_TRUST_MS) {
       this.#last = { notice, askedMs, revision: await read() };

@@ -87,6 +87,9 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
   return presentHosts(list).map(({ id, name, host, state, code, disks, joining }) => {
     const own = states.get(id);
     const unknown = disks.map((path) => ({ path, state: 'unknown', size_bytes: null, used_bytes: null }));
+    let transitions: string[] = [];
+    if (state === 'leaving') transitions = [LEAVING];
+    else if (joining === true) transitions = [JOINING];
     return {
       name,
       address: host,
@@ -95,7 +98,7 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
       code,
       health: own?.health ?? 'unknown',
       disks: own === undefined || own.disks.length === 0 ? unknown : own.disks,
-      problems: [...(own?.problems ?? []), ...(state === 'leaving' ? [LEAVING] : joining === true ? [JOINING] : [])],
+      problems: [...(own?.problems ?? []), ...transitions],
     };
   });
 }

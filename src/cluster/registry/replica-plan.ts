@@ -134,9 +134,11 @@ class ReplicaPlanner {
       ];
       for (const from of holders) {
         const staying = holders.filter((name) => name !== from);
-        const worth = (name: string): number =>
-          (this.gone.has(name) ? -GAIN.gone : name === preferred ? GAIN.preferred : 0) -
-          GAIN.zone * Number(this.#sharesZone(name, staying));
+        const baseWorth = (name: string): number => {
+          if (this.gone.has(name)) return -GAIN.gone;
+          return name === preferred ? GAIN.preferred : 0;
+        };
+        const worth = (name: string): number => baseWorth(name) - (this.#sharesZone(name, staying) ? GAIN.zone : 0);
         for (const to of [
           ...candidates,
           idlestFirst.find((name) => isFree(name) && !this.#sharesZone(name, staying)),

@@ -36,12 +36,8 @@ export function holderReports(registry: Registry, partition: number): HolderRepo
   const holders = holdersOf(registry, partition);
   return [...registry.nodes.keys()].flatMap((node): HolderReport[] => {
     if (!holders.includes(node)) return hasReplica(registry, node, partition) ? [{ node, state: 'extra' }] : [];
-    return [
-      {
-        node,
-        state: isUpToDate(registry, node, partition) ? 'current' : registry.alive.has(node) ? 'behind' : 'offline',
-      },
-    ];
+    if (isUpToDate(registry, node, partition)) return [{ node, state: 'current' }];
+    return [{ node, state: registry.alive.has(node) ? 'behind' : 'offline' }];
   });
 }
 

@@ -89,8 +89,9 @@ export class Forwarding {
     for (const [key, { name, value }] of head.headers) {
       if (!NOT_RELAYED.has(key)) headers[name] = value;
     }
-    const content =
-      this.#unreadBytes === 0 ? undefined : this.#unreadBytes === Infinity ? this.#endless() : this.#content(head);
+    let content;
+    if (this.#unreadBytes === Infinity) content = this.#endless();
+    else if (this.#unreadBytes !== 0) content = this.#content(head);
     return {
       status: head.status,
       headers,
@@ -122,7 +123,8 @@ export class Forwarding {
   }
 
   async #exchange(): Promise<ResponseHead> {
-    for (const hold = new Hold(this.peers.view, this.peers.clock); ;) {
+    const hold = new Hold(this.peers.view, this.peers.clock);
+    for (;;) {
       const partition = this.#redirected ?? this.request.partition();
       const outcome = await this.#attempt(partition);
       if (typeof outcome !== 'string') return outcome;
@@ -302,9 +304,8 @@ export class Forwarding {
 async function sendBody(connection: LeaderConnection, body: StreamedBody, ended: () => void): Promise<void> {
   for (let piece = await body.next(); piece !== undefined; piece = await body.next()) {
     if (piece.length === 0) continue;
-    await (body.chunked
-      ? connection.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n')
-      : connection.write(piece));
+    if (body.chunked) await connection.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n');
+    else await connection.write(piece);
     if (connection.socket.destroyed) return;
     body.free(piece);
   }

@@ -68,8 +68,10 @@ export class InFlight {
 
   #makeRoom(limit: keyof Refusals, isKnown: boolean, group?: string): void {
     this.refusals[limit]++;
-    for (const [take, owner] of isKnown ? [] : this.#offered) {
-      if (owner === (group ?? owner)) return take();
+    if (!isKnown) {
+      for (const [take, owner] of this.#offered) {
+        if (owner === (group ?? owner)) return take();
+      }
     }
     throw new S3Error('SlowDown');
   }

@@ -70,11 +70,11 @@ export interface Download {
   readonly outgoing: Outgoing;
   /** Call it after the changes have ended. */
   accounts(): Promise<Buffer | undefined>;
-  /** Those of the `Delivery`. A point of an earlier release has none. */
+  /** The definitions of the `Delivery`. A point of an earlier release has none. */
   readonly definitions?: Buffer | undefined;
-  /** Names those of the two that the point has, but that cannot be read. */
+  /** Names the accounts or the definitions if the point has them, but they cannot be read. */
   readonly damaged?: readonly string[];
-  /** Those from the top of the point down to the path, unless they are not known. */
+  /** The barriers from the top of the point down to the path, unless they are not known. */
   readonly barriers?: Barriers | undefined;
 }
 
@@ -87,8 +87,8 @@ export interface Destination {
   points(): Promise<PointReport[]>;
   /**
    * Returns the state that the next transfer can continue from, and the transfer that was interrupted.
-   * @param states those of the sending directory
-   * @param own those of them that the backup's own snapshots hold
+   * @param states the states of the sending directory
+   * @param own the states that the backup's own snapshots hold
    */
   standing(
     states: readonly KeptState[],

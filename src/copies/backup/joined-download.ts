@@ -147,7 +147,7 @@ class Plan {
     return [{ ...base, buckets }, ...furtherShares.map((share) => this.#alone(share))];
   }
 
-  /** Returns those of partition 0, with the quotas and rules of all partitions. */
+  /** Returns the definitions of partition 0, with the quotas and rules of all partitions. */
   definitions(): Carried {
     const { newest } = this.parts;
     const { carried } = must(newest[0], 'partition 0 has a point');

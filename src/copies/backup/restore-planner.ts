@@ -80,7 +80,7 @@ export class RestorePlanner {
     const { into, exact } = this.options;
     const { metadataStore } = this.site.pool.namespace;
     const rows = await directoriesOn(metadataStore, stored(into));
-    const [bucket] = rows.flatMap(({ ino }) => metadataStore.buckets.get(ino) ?? []);
+    const [bucket] = rows.map(({ ino }) => metadataStore.buckets.get(ino)).filter((each) => each !== undefined);
     // The buckets of a restore that the pool is completing are that restore's own.
     const isChanging = metadataStore.mirrors.changing?.directory === rows.at(-1)?.ino;
     const wasInBucket = (bucket?.createdSeconds ?? 0) <= this.download.outgoing.transfer.target.createdSeconds;

@@ -40,7 +40,8 @@ export async function recordSent(
     const known = await read(tx);
     const trees = known.filter((each) => each.tree !== tree);
     if (snapshots.length > 0) trees.push({ tree, snapshots });
-    tx.put(sentBasesKey(), encodeSetting(JSON.stringify(trees.slice(-TREES_MAX))));
+    const json = JSON.stringify(trees.slice(-TREES_MAX));
+    tx.put(sentBasesKey(), encodeSetting(json));
   });
   await index.durable();
 }

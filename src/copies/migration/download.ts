@@ -173,7 +173,8 @@ export class Download {
    * and returns false if the version cannot show it, because the keys may not read any of it.
    */
   async checkRights(mayHaveLock: boolean): Promise<boolean> {
-    for (const part of mayHaveLock ? ['tagging', 'retention', 'legal-hold'] : ['tagging']) {
+    const parts = mayHaveLock ? ['tagging', 'retention', 'legal-hold'] : ['tagging'];
+    for (const part of parts) {
       try {
         await this.bucket.source.bytes(this.#request({ [part]: '' }, { 'if-match': undefined }));
       } catch (thrown) {
@@ -205,11 +206,9 @@ export class Download {
     const read: (ObjectPart & { readonly etag: string })[] = [];
     for (const number of numbers ?? [1]) {
       // Some servers refuse the request for an empty last part.
-      const response = !hasParts
-        ? described
-        : this.#offset < size
-          ? await get({ partNumber: String(number) })
-          : undefined;
+      let response;
+      if (!hasParts) response = described;
+      else if (this.#offset < size) response = await get({ partNumber: String(number) });
       read.push({
         number,
         ...(await this.#read(response, hasParts, checksum?.algorithm, { draft, hasher, advanced })),
@@ -282,7 +281,8 @@ export class Download {
     }: { readonly draft: Draft; readonly hasher: Hasher; readonly advanced: (bytes: number) => void },
   ): Promise<{ size: number; etag: string; checksum: string }> {
     const { source } = this.bucket;
-    const size = first === undefined ? 0 : isPart ? lengthOf(first) : this.version.size;
+    let size = 0;
+    if (first !== undefined) size = isPart ? lengthOf(first) : this.version.size;
     const end = this.#offset + size;
     if (!(end <= this.version.size)) {
       first?.destroy();

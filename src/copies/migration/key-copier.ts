@@ -139,7 +139,7 @@ export class KeyCopier {
     const comparison = compareHistories(there, own);
     const { matched, newer, gaps, extra } = comparison;
     const added = [
-      ...(recorded.length === 0 ? await this.#presumed(newer, extra) : []),
+      ...(recorded.length === 0 ? await this.#presumedOrigins(newer, extra) : []),
       ...unrecorded(recorded, own, comparison),
     ];
     const rows = [...new Map([...recorded, ...added].map((row) => [row.origin, row])).values()];
@@ -196,9 +196,10 @@ export class KeyCopier {
   }
 
   /** Returns origin rows for the versions that a run must have copied without any, and that are gone. */
-  async #presumed(newer: readonly SourceVersion[], extra: readonly OwnVersion[]): Promise<OriginRow[]> {
+  async #presumedOrigins(newer: readonly SourceVersion[], extra: readonly OwnVersion[]): Promise<OriginRow[]> {
     const rows: OriginRow[] = [];
-    for (const version of extra.length === 0 ? newer : []) {
+    const candidates = extra.length === 0 ? newer : [];
+    for (const version of candidates) {
       const { id, modifiedMs, isMarker } = version;
       // Some listings have only whole seconds.
       const isOld = modifiedMs + (modifiedMs % 1000 === 0 ? 1000 : 0) < this.#options.unrecordedMs;

@@ -61,7 +61,10 @@ const STOPPED = 'the daemon has stopped or restarted';
 
 function statusOf(run: Migration, completedMs: number | undefined): TaskStatus {
   const isComplete = run.state === 'complete';
-  const state = isRunning(run) ? 'running' : isComplete ? 'idle' : run.state === 'failed' ? 'failing' : 'stopped';
+  let state: TaskStatus['state'] = 'stopped';
+  if (isRunning(run)) state = 'running';
+  else if (isComplete) state = 'idle';
+  else if (run.state === 'failed') state = 'failing';
   const reason = isComplete || isRunning(run) ? undefined : (run.error ?? `the last run has ended as ${run.state}`);
   const succeededAt = completedMs && Math.floor(completedMs / 1000);
   return { name: `migration/${run.bucket}`, what: 'a migration', state, succeededAt, reason };
@@ -100,7 +103,7 @@ export class MigrationService {
     reason = 'the operator has cancelled the run',
   ): Promise<string[]> {
     const runs = [...this.#runs].filter(
-      ([name, { tally }]) => isRunning(tally.report) && buckets?.includes(name) !== false,
+      ([name, { tally }]) => isRunning(tally.report) && (buckets === undefined || buckets.includes(name)),
     );
     for (const [, { abort }] of runs) abort.abort(new OperatingError('ECANCELED', reason));
     // A waiting run ends in its turn, and changes nothing until then.
@@ -224,7 +227,8 @@ export class MigrationService {
       abort.signal.throwIfAborted();
       report.state = 'copying';
       await work.run(hasher, this.#large);
-      end = { state: report.failures > 0 ? 'failed' : report.left_out > 0 ? 'incomplete' : 'complete', error: null };
+      const completeness = report.left_out > 0 ? 'incomplete' : 'complete';
+      end = { state: report.failures > 0 ? 'failed' : completeness, error: null };
     } catch (thrown) {
       const { message } = asOperatingError(thrown);
       end = abort.signal.aborted

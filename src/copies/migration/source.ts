@@ -26,6 +26,11 @@ export interface Request {
   readonly acceptsGzip?: boolean;
 }
 
+function errnoOfStatus(status: number): ErrnoName {
+  if (status === 403 || status === 401) return 'EACCES';
+  return status === 404 ? 'ENOENT' : 'EPROTO';
+}
+
 /** The source has answered with an error. */
 export class Refusal extends OperatingError {
   constructor(
@@ -34,7 +39,7 @@ export class Refusal extends OperatingError {
     readonly reason: string,
     words: string,
   ) {
-    const code: ErrnoName = status === 403 || status === 401 ? 'EACCES' : status === 404 ? 'ENOENT' : 'EPROTO';
+    const code = errnoOfStatus(status);
     const answer = reason === '' ? `HTTP status ${status}` : `${reason}: ${words}`;
     const hint =
       code === 'EACCES' ? "Check the keys. Those of the source's administrator can read everything." : undefined;

@@ -22,12 +22,9 @@ async function differenceOf(
   const etag = await etagAtSource(from, key);
   const info = await store.head(bucket, key);
   if (etag === info?.etag || (etag === undefined && info !== undefined && markOf(info) === undefined)) return undefined;
-  const what =
-    info === undefined
-      ? 'this pool lacks it'
-      : etag === undefined
-        ? 'the source no longer serves it'
-        : 'its contents differ';
+  let what = 'its contents differ';
+  if (info === undefined) what = 'this pool lacks it';
+  else if (etag === undefined) what = 'the source no longer serves it';
   return `the key has changed during the run, or the source has listed it wrongly: ${what}`;
 }
 

@@ -87,7 +87,7 @@ export class Delivery {
       retry: RETRY,
       step: () =>
         this.#step().catch((thrown: unknown) => {
-          this.#failed(thrown);
+          this.#recordFailure(thrown);
           throw thrown;
         }),
       obstacle: () => this.failure?.message,
@@ -118,7 +118,7 @@ export class Delivery {
     this.#send();
     const isUrgent = this.#window.length > WINDOW_EVENTS / 2 || this.#lastOfKey.size === 0;
     if (isUrgent || clock.monotonicMs() - this.#trimmedMs >= TRIM_MS) await this.#trim();
-    if (this.#lastOfKey.size === 0) this.#recovered();
+    if (this.#lastOfKey.size === 0) this.#clearFailure();
     const queue = queues.get(name);
     if (queue !== undefined && (queue.first !== queue.next || queue.target.scan !== undefined)) this.wake();
   }
@@ -130,12 +130,10 @@ export class Delivery {
     this.#unread = Math.max(this.#unread, first);
     if (this.#unread >= next || this.#window.length >= WINDOW_EVENTS) return;
     // An event that a power cut could undo must not leave the pool.
-    for (
-      const untilMs = clock.monotonicMs() + DURABLE_WAIT_MS;
-      index.durablePosition < position && clock.monotonicMs() < untilMs;
-    ) {
+    const untilMs = clock.monotonicMs() + DURABLE_WAIT_MS;
+    while (index.durablePosition < position && clock.monotonicMs() < untilMs) {
       if (this.#task.stopped) return;
-      else await clock.sleep(TICK_MS);
+      await clock.sleep(TICK_MS);
     }
     await index.durable(position);
     while (this.#unread < next && this.#window.length < WINDOW_EVENTS) {
@@ -187,14 +185,14 @@ export class Delivery {
         .send(entries.map(({ event }) => event))
         .then(
           () => {
-            this.#arrived(entries);
-            if (repeated !== undefined || this.#refused.length + this.#repeating === 0) this.#recovered();
+            this.#markDelivered(entries);
+            if (repeated !== undefined || this.#refused.length + this.#repeating === 0) this.#clearFailure();
           },
           (error: unknown) => {
             for (const entry of entries) {
               (entries.length > 1 ? this.#ready : this.#refused).push(Object.assign(entry, { hasFailed: true }));
             }
-            this.#failed(error);
+            this.#recordFailure(error);
           },
         )
         .then(() => {
@@ -206,7 +204,7 @@ export class Delivery {
     }
   }
 
-  #arrived(entries: readonly Entry[]): void {
+  #markDelivered(entries: readonly Entry[]): void {
     for (const entry of entries) {
       entry.isDone = true;
       if (entry.successor === undefined) this.#lastOfKey.delete(keyOf(entry.event));
@@ -215,7 +213,7 @@ export class Delivery {
     this.#options.onDelivered(entries.length);
   }
 
-  #recovered(): void {
+  #clearFailure(): void {
     const { log, name } = this.#options;
     if (this.failure === undefined) return;
     log('info', 'a target takes changes again', { id: name });
@@ -224,7 +222,7 @@ export class Delivery {
     this.#roundLeft = 0;
   }
 
-  #failed(thrown: unknown): void {
+  #recordFailure(thrown: unknown): void {
     const { clock, log, name } = this.#options;
     const { code, message } = asOperatingError(thrown);
     if (this.#task.stopped) return;

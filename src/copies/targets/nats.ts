@@ -28,7 +28,8 @@ function loginOf({ token }: Access, url: URL): NodeConnectionOptions {
   if (token?.includes('-----BEGIN') === true) return { authenticator: credsAuthenticator(Buffer.from(token)) };
   const [user = '', ...rest] =
     token?.split(':') ?? [url.username, ...(url.password === '' ? [] : [url.password])].map(decodeURIComponent);
-  return rest.length > 0 ? { user, pass: rest.join(':') } : user === '' ? {} : { token: user };
+  if (rest.length > 0) return { user, pass: rest.join(':') };
+  return user === '' ? {} : { token: user };
 }
 
 /** Recognises the two texts with which the NATS library reports that nothing has answered a JetStream publication. */
@@ -104,8 +105,9 @@ export class NatsSender implements Sender {
     };
     // The library also begins TLS if the server offers it, but then takes no options.
     const ifDistrusted = (thrown: unknown) => (String(thrown).includes('certificate') ? secure() : natsFailure(thrown));
+    const connecting = url.protocol === 'tls:' || ca !== undefined ? secure() : connect(options).catch(ifDistrusted);
     const link: Link = {
-      connection: await (url.protocol === 'tls:' || ca !== undefined ? secure() : connect(options).catch(ifDistrusted)),
+      connection: await connecting,
     };
     const watch = async (): Promise<void> => {
       for await (const status of link.connection.status()) {

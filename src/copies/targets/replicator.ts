@@ -79,10 +79,10 @@ export class Replicator implements Sender {
     const { queues, target } = this.#options;
     const { copies, isReplica } = await queues.replicationOf(name);
     const copy = copies.find((each) => each.target === target.name);
-    return { copy: copy && copy.generation !== target.generation ? this.#fresh(copy) : copy, isReplica };
+    return { copy: copy && copy.generation !== target.generation ? this.#pendingState(copy) : copy, isReplica };
   }
 
-  #fresh(old: CopyState | undefined): CopyState {
+  #pendingState(old: CopyState | undefined): CopyState {
     const { name, generation } = this.#options.target;
     return { target: name, generation, state: 'pending', revision: old?.revision ?? 0 };
   }
@@ -102,7 +102,7 @@ export class Replicator implements Sender {
     }
     for (const name of lacking.reverse()) {
       const retried = (old: CopyState | undefined): CopyState =>
-        old?.generation !== target.generation ? this.#fresh(old) : { ...old, state: 'pending' };
+        old?.generation !== target.generation ? this.#pendingState(old) : { ...old, state: 'pending' };
       await queues.change(target.name, (change) => queues.updateCopy(change, name, target.name, retried));
       await this.#copy(name);
     }
@@ -120,13 +120,20 @@ export class Replicator implements Sender {
     const refusal = outcome instanceof OperatingError ? outcome : undefined;
     const { id, lacks = [] } = outcome instanceof OperatingError ? copy : outcome;
     const next = (old: CopyState | undefined): CopyState | undefined => {
-      const state = refusal ? 'failed' : old?.revision === copy.revision ? 'completed' : 'pending';
+      let state: CopyState['state'] = 'pending';
+      if (refusal) state = 'failed';
+      else if (old?.revision === copy.revision) state = 'completed';
       if (old === undefined || (name.version === REMOVAL && state === 'completed' && lacks.length === 0)) {
         return undefined;
       }
       // A version that has become current again meanwhile has lost its id, and needs a new copy.
       const keepsId = name.version !== REMOVAL && (copy.id === undefined || old.id !== undefined);
-      return { ...this.#fresh(old), state, ...(keepsId && { id }), ...(lacks.length > 0 && { lacks: [...lacks] }) };
+      return {
+        ...this.#pendingState(old),
+        state,
+        ...(keepsId && { id }),
+        ...(lacks.length > 0 && { lacks: [...lacks] }),
+      };
     };
     await queues.change(target.name, async (change, { target: { failed, lacks: known = [] } }) => {
       if (lacks.some((lack) => !known.includes(lack))) {
@@ -223,7 +230,7 @@ export class Replicator implements Sender {
       if (copy?.state === 'pending' && copy.id === undefined) return;
       if (copy?.id === undefined && !isReplica) continue;
       await queues.change(target.name, async (change) => {
-        if (await queues.updateCopy(change, name, target.name, (old) => this.#fresh(old))) {
+        if (await queues.updateCopy(change, name, target.name, (old) => this.#pendingState(old))) {
           queues.ask(change, target.name, bucket, key, newer.version);
         }
       });

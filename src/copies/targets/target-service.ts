@@ -109,12 +109,12 @@ export class TargetService {
         ...settings,
       };
     };
-    await this.#paused(name, () => this.#queues.define(name, define));
+    await this.#whilePaused(name, () => this.#queues.define(name, define));
   }
 
   /** Removes a target and its backlog. The rules that name it stay, and have no effect. */
   remove(name: string, isForced: boolean): Promise<void> {
-    return this.#paused(name, async () => {
+    return this.#whilePaused(name, async () => {
       const users = this.#usersOf(name);
       const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
       if (!isForced && users.length > 0) {
@@ -137,7 +137,7 @@ export class TargetService {
    * names still lacks its versions, so it keeps its counts, and a scan finds them again.
    */
   clear(name: string, count = Infinity): Promise<number> {
-    return this.#paused(name, async () => {
+    return this.#whilePaused(name, async () => {
       const { target, first, next } = this.#queues.get(name) ?? noSuchTarget(name);
       const end = Math.min(next, first + count);
       const isReplicating = target.kind === 's3' && this.#usersOf(name).length > 0;
@@ -154,7 +154,7 @@ export class TargetService {
    */
   resync(name: string, isAll: boolean): Promise<void> {
     const generation = randomIdText(this.#options.random, 8);
-    return this.#paused(name, () =>
+    return this.#whilePaused(name, () =>
       this.#queues.change(name, (change, { target }) => {
         if (target.kind !== 's3') refuse('EINVAL', `the target "${name}" is not an S3 server`);
         if (isAll) change.update(name, { generation, failed: 0, refillBelow: change.change.newIno() });
@@ -192,6 +192,7 @@ export class TargetService {
       const [oldest] = (await this.#queues.read(name, first, 1).catch(ignoreFailure)) ?? [];
       const held =
         refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
+      const lagMs = toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity);
       reports.push({
         name,
         arn: arnOf(name),
@@ -201,7 +202,7 @@ export class TargetService {
         used_by: this.#usersOf(name),
         backlog: next - first,
         backlog_max: target.backlogMax,
-        lag_seconds: Math.max(0, Math.floor((toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity)) / 1000)),
+        lag_seconds: Math.max(0, Math.floor(lagMs / 1000)),
         delivered: this.#delivered.get(name) ?? 0,
         dropped,
         failed,
@@ -225,7 +226,7 @@ export class TargetService {
   }
 
   /** Changes a target while its delivery is stopped, and waits until the change is durable. */
-  #paused<T>(name: string, act: () => Promise<T>): Promise<T> {
+  #whilePaused<T>(name: string, act: () => Promise<T>): Promise<T> {
     const { index, namespace } = this.#options.pool;
     return this.#mutex.enqueue(async () => {
       namespace.objects.checkWritable();

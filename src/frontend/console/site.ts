@@ -143,11 +143,9 @@ export class ConsoleSite implements Site {
       return this.#respond(route, request, { session, actor, query });
     }
     const headers = new Map([...request.headers].filter(([name]) => name === 'range'));
-    return delegate(
-      partition,
-      request,
-      headers.set(DELEGATED_HEADER, encodeURIComponent(JSON.stringify({ id: session.id, actor }))),
-    );
+    const delegation = JSON.stringify({ id: session.id, actor });
+    headers.set(DELEGATED_HEADER, encodeURIComponent(delegation));
+    return delegate(partition, request, headers);
   }
 
   async #answerDelegated(request: SiteRequest, path: string, query: Query): Promise<S3Response> {

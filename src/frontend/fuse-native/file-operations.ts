@@ -126,7 +126,7 @@ export class XattrOperations {
     const { namespace, paths, describe } = this.context;
     const name = this.#own(text);
     const ino = await paths.ino(path);
-    const value = await (isVirtual(name) ? virtualValue(describe, ino, name) : namespace.getxattr(ino, name));
+    const value = isVirtual(name) ? await virtualValue(describe, ino, name) : await namespace.getxattr(ino, name);
     if (value === undefined) throw new OperatingError('ENODATA', 'no such attribute');
     return fill(room, value);
   }

@@ -208,10 +208,10 @@ export class FuseFrontEnd {
         ? resentOperations(context, this.#operations)
         : refusals(context, this.#operations, loseWrite);
     const { negotiated } = this.#state;
-    if (negotiated !== undefined) this.#agreed(negotiated);
+    if (negotiated !== undefined) this.#finishNegotiation(negotiated);
   }
 
-  #agreed(negotiated: Negotiated): void {
+  #finishNegotiation(negotiated: Negotiated): void {
     this.#negotiated = negotiated;
     this.#ready.resolve(negotiated);
   }
@@ -327,7 +327,7 @@ export class FuseFrontEnd {
     if (outcome.kind === 'agreed') {
       encodeInit(this.#outbox.memory, this.#outbox.reserve(request, INIT_OUT_BYTES), outcome.reply);
       this.#state.begin(outcome.negotiated);
-      this.#agreed(outcome.negotiated);
+      this.#finishNegotiation(outcome.negotiated);
     } else if (outcome.kind === 'again') {
       const at = this.#outbox.reserve(request, INIT_OUT_BYTES);
       this.#outbox.memory.fill(0, at, at + INIT_OUT_BYTES).writeUInt32LE(FUSE_MAJOR, at);

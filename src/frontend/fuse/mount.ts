@@ -305,7 +305,8 @@ export class FuseMount implements Mount {
   /** Makes the kernel drop its list of snapshots, and a name with all that it has cached below it. Never rejects. */
   async dropSnapshots(name?: readonly [parent: Ino, name: string]): Promise<void> {
     const messages = [SNAPSHOTS_INO, CONTROL_INO].map((ino) => encodeInvalidateInode(ino, 0, 0));
-    for (const message of name === undefined ? messages : [encodeInvalidateEntry(...name, false), ...messages]) {
+    if (name !== undefined) messages.unshift(encodeInvalidateEntry(...name, false));
+    for (const message of messages) {
       if (!this.#handedOver && !this.#isClosed) await this.#notifications.send(message).catch(ignoreFailure);
     }
   }

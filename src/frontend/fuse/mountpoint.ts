@@ -73,10 +73,12 @@ export function mountedElsewhere(path: string, places: readonly string[]): Opera
 async function refuseOtherMounts(mount: MountEntry): Promise<void> {
   const binds = await bindMountsOf(mount);
   if (binds.length > 0) throw mountedElsewhere(mount.mountpoint, binds);
-  for (const endMs = systemClock.monotonicMs() + NAMESPACE_WAIT_MS; ; await systemClock.sleep(NAMESPACE_POLL_MS)) {
+  const endMs = systemClock.monotonicMs() + NAMESPACE_WAIT_MS;
+  for (;;) {
     const others = await containerMountsOf(mount);
     if (others.length === 0) return;
     if (systemClock.monotonicMs() > endMs) throw mountedElsewhere(mount.mountpoint, others);
+    await systemClock.sleep(NAMESPACE_POLL_MS);
   }
 }
 

@@ -56,11 +56,8 @@ export async function containerMountsOf(mount: MountEntry): Promise<string[]> {
     const namespace = await namespaceOf(pid);
     if (seen.has(namespace)) continue;
     seen.add(namespace);
-    const [other] = outlasting(
-      mount,
-      own,
-      parseMountTable(await readFile(`/proc/${pid}/mountinfo`, 'latin1').catch(orElse(''))),
-    );
+    const mountinfo = await readFile(`/proc/${pid}/mountinfo`, 'latin1').catch(orElse(''));
+    const [other] = outlasting(mount, own, parseMountTable(mountinfo));
     if (other === undefined || found.has(other.id)) continue;
     found.set(other.id, `at ${other.mountpoint} in the mount namespace of ${await describeProcess(Number(pid))}`);
     if (found.size === NAMED_MAX) break;

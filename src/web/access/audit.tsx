@@ -56,8 +56,14 @@ function subjectOf({ bucket, key, details }: Line): string {
   return named.map(({ name, text }) => `${name}: ${text}`).join(', ');
 }
 
+function toneOfResult(result: Line['result']) {
+  if (result === 'ok') return 'good';
+  if (result === 'started') return 'neutral';
+  return result === 'denied' ? 'danger' : 'warning';
+}
+
 function resultOf({ result, unauthenticated }: Line) {
-  const tone = result === 'ok' ? 'good' : result === 'started' ? 'neutral' : result === 'denied' ? 'danger' : 'warning';
+  const tone = toneOfResult(result);
   return (
     <span class="row">
       <Badge tone={tone}>{textOf(result)}</Badge>
@@ -149,11 +155,11 @@ export function Audit({ user }: { readonly user: string | null }) {
     <Button variant="ghost" small icon="eye" label="Show the entry" onClick={() => setShown(line)} />
   );
   const results = ({ items, next, has_gaps: hasGaps, missing }: Found) => {
+    let title = 'No entries match';
+    if (next !== null) title = 'No matches so far';
+    else if (cursors.length > 0) title = 'No older entries';
     const empty = (
-      <Empty
-        icon="search"
-        title={next !== null ? 'No matches so far' : cursors.length > 0 ? 'No older entries' : 'No entries match'}
-      >
+      <Empty icon="search" title={title}>
         {next === null ? 'The search has reached the start of the audit log.' : 'Choose Older to search further back.'}
       </Empty>
     );

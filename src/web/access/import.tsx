@@ -69,13 +69,13 @@ export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
     rootUser: '',
     replace: false,
   });
-  const [result, setResult] = useState<ImportReport | string | undefined>(undefined);
+  const [{ report, failure }, setResult] = useState<{ report?: ImportReport; failure?: string }>({});
   const [busy, setBusy] = useState(false);
   const change = (fields: Partial<typeof form>) => {
     setForm({ ...form, ...fields });
-    setResult(undefined);
+    setResult({});
   };
-  const report = typeof result === 'object' ? result : undefined;
+  const isImported = report !== undefined && !report.dry_run;
   const send = async (file: File) => {
     const options = {
       rootUser: form.rootUser.trim() || undefined,
@@ -83,17 +83,18 @@ export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
       dryRun: report === undefined,
     };
     setBusy(true);
-    setResult(
-      await base64Of(file)
-        .then((archive) => control({ verb: 'user-import', archive, ...options }))
-        .catch(errorText),
-    );
+    try {
+      const archive = await base64Of(file);
+      setResult({ report: await control({ verb: 'user-import', archive, ...options }) });
+    } catch (error) {
+      setResult({ failure: errorText(error) });
+    }
     setBusy(false);
   };
   const footer = (
     <>
-      <Button onClick={onClose}>{report?.dry_run === false ? 'Done' : 'Cancel'}</Button>
-      {report?.dry_run !== false && (
+      <Button onClick={onClose}>{isImported ? 'Done' : 'Cancel'}</Button>
+      {!isImported && (
         <Button
           variant="primary"
           busy={busy}
@@ -133,7 +134,7 @@ export function ImportDialog({ onClose }: { readonly onClose: () => void }) {
         value={form.replace}
         onChange={(replace) => change({ replace })}
       />
-      {typeof result === 'string' && <Notice tone="danger">{result}</Notice>}
+      {failure !== undefined && <Notice tone="danger">{failure}</Notice>}
       {report !== undefined && <Report report={report} />}
     </Dialog>
   );

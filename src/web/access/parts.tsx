@@ -33,9 +33,11 @@ export const builtInSummary = (policy: string): string | undefined => BUILT_IN.g
 export const linkTo = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
 
 export async function namesOf(kind: Kind | 'role'): Promise<string[]> {
-  return (await allPages({ request: control }, `${kind}-list`)).map((each) =>
-    'role' in each ? each.role : 'policy' in each ? each.policy : 'user' in each ? each.user : each.group,
-  );
+  return (await allPages({ request: control }, `${kind}-list`)).map((each) => {
+    if ('role' in each) return each.role;
+    if ('policy' in each) return each.policy;
+    return 'user' in each ? each.user : each.group;
+  });
 }
 
 export function Links({ kind, names }: { readonly kind: Kind; readonly names: readonly string[] }) {

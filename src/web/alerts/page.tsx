@@ -25,8 +25,10 @@ const LIST_EVERY_MS = 5000;
 const TYPES: Readonly<Partial<Record<string, string>>> = { mail: 'Mail', webhook: 'Webhook', command: 'Command' };
 
 function Delivery({ receiver: { error, delivered_at: at, pending, dropped } }: { readonly receiver: Receiver }) {
-  const [tone, word]: Line =
-    error !== null ? ['danger', 'Failing'] : at === null ? ['neutral', 'Nothing sent yet'] : ['good', 'Working'];
+  let badge: Line = ['good', 'Working'];
+  if (error !== null) badge = ['danger', 'Failing'];
+  else if (at === null) badge = ['neutral', 'Nothing sent yet'];
+  const [tone, word] = badge;
   const facts = [
     error !== null && sentence(error),
     at !== null && `It last accepted a message ${formatAgo(at)}.`,

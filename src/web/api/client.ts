@@ -187,7 +187,8 @@ export async function currentSession(): Promise<Session> {
     // If the link was used before, the present session continues.
     await signIn({ link }).catch(() => undefined);
   }
-  const session = (await (await api('GET', '/api/session')).json()) as Session;
+  const response = await api('GET', '/api/session');
+  const session = (await response.json()) as Session;
   ticket = session.ticket;
   // All tabs share one session, so this page is outdated when another signs in or out.
   addEventListener('storage', ({ key }) => {
@@ -205,8 +206,10 @@ export async function hasSession(): Promise<boolean> {
 }
 
 export function controlWith(options: Pick<RequestOptions, 'headers' | 'signal'>): Control {
-  return async <R extends ControlRequest>(json: R) =>
-    (await (await api('POST', '/api/control', { json, ...options })).json()) as AnswerOf<R['verb']>;
+  return async <R extends ControlRequest>(json: R) => {
+    const response = await api('POST', '/api/control', { json, ...options });
+    return (await response.json()) as AnswerOf<R['verb']>;
+  };
 }
 
 /** Sends a request of the control protocol. Only the operator may. */
@@ -247,7 +250,8 @@ export function s3(method: string, bucket: string, key: string, options: Request
 }
 
 export async function s3Xml(method: string, bucket: string, key: string, options?: RequestOptions): Promise<Document> {
-  return parseXml(await (await s3(method, bucket, key, options)).text());
+  const response = await s3(method, bucket, key, options);
+  return parseXml(await response.text());
 }
 
 /** Works like `contentUrl`, for an object. */
@@ -257,5 +261,6 @@ export function s3Url(bucket: string, key: string, query?: Query, inline = false
 
 /** Presigns a download with the key of the session's user. */
 export async function shareAsUser(bucket: string, key: string, seconds: number): Promise<ShareReport> {
-  return (await (await api('POST', '/api/share', { json: { bucket, key, seconds } })).json()) as ShareReport;
+  const response = await api('POST', '/api/share', { json: { bucket, key, seconds } });
+  return (await response.json()) as ShareReport;
 }

@@ -200,6 +200,11 @@ interface AddProps {
   readonly onClose: () => void;
 }
 
+function repositoryKind(header: { readonly slots: readonly unknown[] } | null) {
+  if (header === null) return 'nothing';
+  return header.slots.length > 0 ? 'encrypted' : 'unencrypted';
+}
+
 export function AddDialog({ onAdded, onClose }: AddProps) {
   const { form, field } = useForm(NEW_BACKUP);
   const [next, setNext] = useState<{ readonly request: Request; readonly found: Found } | undefined>(undefined);
@@ -220,7 +225,7 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
       credentials: request.credentials,
     });
     continues.current = true;
-    setNext({ request, found: header === null ? 'nothing' : header.slots.length > 0 ? 'encrypted' : 'unencrypted' });
+    setNext({ request, found: repositoryKind(header) });
   };
   const back = () => {
     continues.current = false;

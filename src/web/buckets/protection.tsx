@@ -105,6 +105,13 @@ export function Protection({ source, name }: BucketProps) {
     lock.reload();
     versioning.reload();
   };
+  const lockText = (data: NonNullable<typeof lock.data>): string => {
+    if (data.retention !== null) {
+      return `Each new version is locked for ${periodOf(data.retention)} in ${data.retention.mode} mode.`;
+    }
+    if (data.enabled) return `There is no default retention. ${MODE_HINTS.none}`;
+    return 'Object Lock keeps versions from being deleted for a set time.';
+  };
   return (
     <div class="columns">
       <Card title="Versioning" actions={versioning.data !== undefined && <VersioningBadge state={versioning.data} />}>
@@ -132,13 +139,7 @@ export function Protection({ source, name }: BucketProps) {
         <Permitted load={lock} action="s3:GetBucketObjectLockConfiguration">
           {(data) => (
             <>
-              <p>
-                {data.retention !== null
-                  ? `Each new version is locked for ${periodOf(data.retention)} in ${data.retention.mode} mode.`
-                  : data.enabled
-                    ? `There is no default retention. ${MODE_HINTS.none}`
-                    : 'Object Lock keeps versions from being deleted for a set time.'}
-              </p>
+              <p>{lockText(data)}</p>
               <div class="row">
                 <Button onClick={() => setEditing(true)}>
                   {data.enabled ? 'Change the default retention' : 'Enable Object Lock'}

@@ -32,7 +32,8 @@ export const KIND_LABELS = {
 } as const;
 
 function placeOf({ kind, name, ino }: Holder) {
-  return kind === 'bucket' ? { bucket: name } : ino === undefined ? { path: name } : { ino };
+  if (kind === 'bucket') return { bucket: name };
+  return ino === undefined ? { path: name } : { ino };
 }
 
 /** Returns undefined for a bucket or a directory. */
@@ -48,10 +49,14 @@ export async function clearQuota(holder: Holder): Promise<void> {
   if (!(await confirm({ title: 'Remove the quota?', message, confirmLabel: 'Remove' }))) return;
   const owner = ownerOf(holder);
   await attempt(async () => {
-    await (owner === undefined
-      ? control({ verb: 'quota-clear', ...placeOf(holder) })
-      : control({ verb: 'quota-owner-clear', ...owner }));
+    if (owner === undefined) await control({ verb: 'quota-clear', ...placeOf(holder) });
+    else await control({ verb: 'quota-owner-clear', ...owner });
   }, 'The quota is removed.');
+}
+
+function usageTone(share: number) {
+  if (share === 1) return 'danger';
+  return share >= NEARLY_FULL_SHARE ? 'warning' : 'info';
 }
 
 export function UsageBar({ quota, of }: { readonly quota: Quota; readonly of: 'bytes' | 'inodes' }) {
@@ -66,11 +71,7 @@ export function UsageBar({ quota, of }: { readonly quota: Quota; readonly of: 'b
         {format(used)} of {format(max)}
         {of === 'inodes' && ' files'}
       </span>
-      <Progress
-        value={share}
-        label={`Used ${of}`}
-        tone={share === 1 ? 'danger' : share >= NEARLY_FULL_SHARE ? 'warning' : 'info'}
-      />
+      <Progress value={share} label={`Used ${of}`} tone={usageTone(share)} />
     </div>
   );
 }

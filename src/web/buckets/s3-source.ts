@@ -27,7 +27,8 @@ function xmlOf(name: string, value: unknown): string {
 function jsonOf({ localName: name, children, textContent: text }: Element): unknown {
   if (name === 'RoutingRules') return [...children].map(jsonOf);
   if (children.length === 0 && name !== 'Filter' && name !== 'And') {
-    return NUMBERS.test(name) ? Number(text) : name === 'ExpiredObjectDeleteMarker' ? text === 'true' : text;
+    if (NUMBERS.test(name)) return Number(text);
+    return name === 'ExpiredObjectDeleteMarker' ? text === 'true' : text;
   }
   const fields: Record<string, unknown> = {};
   for (const child of children) {
@@ -118,7 +119,8 @@ export const s3Source: BucketSource = {
   },
   async versioning(name) {
     const status = textOf(await s3Xml('GET', name, '', { query: { versioning: '' } }), 'Status');
-    return status === undefined ? null : status === 'Enabled' ? 'enabled' : 'suspended';
+    if (status === undefined) return null;
+    return status === 'Enabled' ? 'enabled' : 'suspended';
   },
   setVersioning(name, state) {
     const body = xmlOf('VersioningConfiguration', { Status: state === 'enabled' ? 'Enabled' : 'Suspended' });

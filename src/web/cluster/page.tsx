@@ -43,9 +43,16 @@ function Online({ online }: { readonly online: boolean }) {
 }
 
 function PartitionState({ leader, ready }: PartitionReport) {
+  if (ready) {
+    return (
+      <Badge tone="good" dot>
+        Serving
+      </Badge>
+    );
+  }
   return (
-    <Badge tone={ready ? 'good' : leader === null ? 'danger' : 'warning'} dot>
-      {ready ? 'Serving' : leader === null ? 'No leader' : 'Starting'}
+    <Badge tone={leader === null ? 'danger' : 'warning'} dot>
+      {leader === null ? 'No leader' : 'Starting'}
     </Badge>
   );
 }
@@ -115,6 +122,11 @@ const STORE_COLUMNS: readonly Column<DiskReport>[] = [
   { header: 'Zone', cell: ({ zone }) => zone ?? NONE },
 ];
 
+function etcdRole(leader: EtcdReport['leader']) {
+  if (leader === null) return UNKNOWN;
+  return leader ? 'Leader' : 'Follower';
+}
+
 const ETCD_COLUMNS: readonly Column<EtcdReport>[] = [
   {
     header: 'Member',
@@ -123,7 +135,7 @@ const ETCD_COLUMNS: readonly Column<EtcdReport>[] = [
     ),
   },
   { header: 'State', cell: ({ online }) => <Online online={online} /> },
-  { header: 'Role', cell: ({ leader }) => (leader === null ? UNKNOWN : leader ? 'Leader' : 'Follower') },
+  { header: 'Role', cell: ({ leader }) => etcdRole(leader) },
   { header: 'Version', cell: ({ version }) => version ?? UNKNOWN, wideOnly: true },
   {
     header: 'Database',

@@ -120,11 +120,10 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
       {jobName(action)}
     </Button>
   );
-  const first = !isActive(job)
-    ? button('start', 'play')
-    : job.state === 'paused'
-      ? button('resume', 'play')
-      : pauses && button('pause', 'pause');
+  let first;
+  if (!isActive(job)) first = button('start', 'play');
+  else if (job.state === 'paused') first = button('resume', 'play');
+  else if (pauses) first = button('pause', 'pause');
   return (
     <div class="row">
       {first}

@@ -84,9 +84,8 @@ function Disks({ item }: { readonly item: Item }) {
 function Tags({ source, item }: ItemProps) {
   const { data, error } = useLoad(() => source.tags(item), [item]);
   if (data === undefined || data.length === 0) {
-    return (
-      <span class="muted">{error !== undefined ? errorText(error) : data === undefined ? 'Loading…' : 'None'}</span>
-    );
+    const placeholder = data === undefined ? 'Loading…' : 'None';
+    return <span class="muted">{error !== undefined ? errorText(error) : placeholder}</span>;
   }
   return (
     <ul class="file-tags">
@@ -103,19 +102,13 @@ export function Details({ source, item }: ItemProps) {
   const { type, size, modified_at: modified, target, protection } = item.entry;
   const isFile = type === 'file';
   const { snapshot } = item.view;
+  const specialType = type === 'symlink' ? 'Symbolic link. The console does not follow it.' : 'Device, pipe or socket';
   return (
     <>
       <Facts
         items={[
           ['Path', <bdi class="file-name">/{pathOf(item).map(shownName).join('/')}</bdi>],
-          [
-            'Type',
-            isFile
-              ? undefined
-              : type === 'symlink'
-                ? 'Symbolic link. The console does not follow it.'
-                : 'Device, pipe or socket',
-          ],
+          ['Type', isFile ? undefined : specialType],
           ['Target', target && <bdi class="file-name">{shownName(target)}</bdi>],
           ['Snapshot', snapshot],
           [

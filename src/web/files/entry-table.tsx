@@ -45,13 +45,17 @@ function entriesOf(pages: EntryTableProps['pages']): Entry[] {
 
 function sizeOf({ type, size }: Entry): string | null {
   if (size === undefined) return null;
-  return type === 'directory' ? plural(size, 'item') : type === 'file' ? formatBytes(size) : null;
+  if (type === 'directory') return plural(size, 'item');
+  return type === 'file' ? formatBytes(size) : null;
 }
 
 export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
   const areBuckets = !source.isWholePool && view.path.length === 0;
-  const iconOf = ({ type, name }: Entry): IconName =>
-    areBuckets ? 'bucket' : type === 'directory' ? 'folder' : type === 'symlink' ? 'link' : kindOf(name);
+  const iconOf = ({ type, name }: Entry): IconName => {
+    if (areBuckets) return 'bucket';
+    if (type === 'directory') return 'folder';
+    return type === 'symlink' ? 'link' : kindOf(name);
+  };
   const nameCell = (item: Item) => {
     const { entry } = item;
     const [tab] = tabsOf(item);

@@ -138,6 +138,15 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
     [load.data],
   );
   const dialog = open && { source, item: open.item, onClose: () => setOpen(undefined), onChanged: load.reload };
+  const renderDialog = () => {
+    if (open === undefined || dialog === undefined) return null;
+    if (open.action === 'delete') return <DeleteDialog {...dialog} />;
+    if (open.action === 'restore') return <RestoreDialog {...dialog} />;
+    if (open.action === 'rename') return <RenameDialog {...dialog} />;
+    if (open.action === 'move') return <MoveDialog {...dialog} />;
+    if (open.action === 'share') return <ShareDialog {...dialog} />;
+    return <FileDialog {...dialog} first={open.action} onAction={(action) => setOpen({ ...open, action })} />;
+  };
   return (
     <Card flush>
       <div class="folder-bar">
@@ -176,19 +185,7 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
           </Button>
         </div>
       )}
-      {open === undefined || dialog === undefined ? null : open.action === 'delete' ? (
-        <DeleteDialog {...dialog} />
-      ) : open.action === 'restore' ? (
-        <RestoreDialog {...dialog} />
-      ) : open.action === 'rename' ? (
-        <RenameDialog {...dialog} />
-      ) : open.action === 'move' ? (
-        <MoveDialog {...dialog} />
-      ) : open.action === 'share' ? (
-        <ShareDialog {...dialog} />
-      ) : (
-        <FileDialog {...dialog} first={open.action} onAction={(action) => setOpen({ ...open, action })} />
-      )}
+      {renderDialog()}
     </Card>
   );
 }

@@ -44,9 +44,10 @@ export function folderLink(path: Path, query: Readonly<Record<string, string | u
 
 export function pathOfLink(link: string): Path {
   const segments = link.replace(/^#\/?|\?.*/g, '').split('/');
-  return segments
-    .slice(1)
-    .flatMap((name) => (name === '' ? [] : name === EMPTY ? '' : name.replace(ESCAPED, unescapeCharacter)));
+  return segments.slice(1).flatMap((name) => {
+    if (name === '') return [];
+    return name === EMPTY ? '' : name.replace(ESCAPED, unescapeCharacter);
+  });
 }
 
 /**

@@ -8,7 +8,8 @@ import { objectOf, pathOf, type FileSource, type Item, type Listing } from './so
 const PART_BYTES = 4 * 1024 * 1024;
 
 async function call<Answer>(method: string, route: string, query: Query, options?: RequestOptions): Promise<Answer> {
-  return (await (await api(method, `/api/files/${route}`, { ...options, query })).json()) as Answer;
+  const response = await api(method, `/api/files/${route}`, { ...options, query });
+  return (await response.json()) as Answer;
 }
 
 const escapePath = (path: Path): string => path.map(escapeName).join('/');

@@ -189,7 +189,8 @@ export const s3Source: FileSource = {
   async *remove(item) {
     const { bucket, key } = objectOf(item);
     let keys = [key];
-    for (let token: string | undefined, isLast = false; !isLast; isLast = token === undefined) {
+    let token: string | undefined;
+    do {
       if (item.entry.type === 'directory') {
         const query = { 'list-type': 2, prefix: `${key}/`, 'continuation-token': token, 'encoding-type': 'url' };
         const answer = await s3Xml('GET', bucket, '', { query });
@@ -200,7 +201,7 @@ export const s3Source: FileSource = {
         await s3('DELETE', bucket, each);
         yield 1;
       }
-    }
+    } while (token !== undefined);
   },
 
   async upload(path, file, overwrite) {

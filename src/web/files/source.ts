@@ -53,13 +53,12 @@ export interface FileSource {
   /** Removes a file, or a folder with its contents. It yields the number of entries that each step has removed. */
   remove(item: Item): AsyncGenerator<number, void, undefined>;
   /**
-   * Never replaces anything. S3 could only copy and delete object by object, so a user has neither this nor
-   * `archiveUrl`.
+   * Renames without replacing anything. Only the operator has it, since S3 would have to copy and delete each object.
    */
   readonly rename?: (item: Item, to: Path) => Promise<void>;
   /**
-   * Returns the address of a folder's ZIP archive. A browser does not say why a download fails, so this finds out
-   * first.
+   * Returns the address of a folder's ZIP archive. Only the operator has it. A browser does not say why a download
+   * fails, so this first asks the server whether it can make the archive, and throws its refusal.
    */
   readonly archiveUrl?: (view: View) => Promise<string>;
   /** Without `overwrite`, this or a method of the transfer fails with EEXIST if the file exists. */
@@ -71,9 +70,12 @@ export const VERSIONS_PAGE = 100;
 
 export const pathOf = ({ view, entry }: Item): Path => [...view.path, entry.name];
 
+/** It stands for a byte of a file name that is not valid UTF-8, which no S3 key can contain. */
+const LONE_SURROGATE = /\p{Cs}/u;
+
 /** Returns the S3 address of a file. @throws ApiError if it has none */
 export function objectOf({ folder: { bucket }, entry }: Item): { readonly bucket: string; readonly key: string } {
-  if (bucket === undefined || /\p{Cs}/u.test(entry.name)) {
+  if (bucket === undefined || LONE_SURROGATE.test(entry.name)) {
     throw new ApiError('EINVAL', 'No S3 key leads to this file.', 400);
   }
   return { bucket: bucket.name, key: bucket.prefix + entry.name };

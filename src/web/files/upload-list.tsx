@@ -21,12 +21,20 @@ function statusOf({ state, sentBytes, file, error }: Upload): string {
   return state === 'done' ? 'Uploaded' : `${formatBytes(sentBytes)} of ${formatBytes(file?.size ?? 0)}`;
 }
 
+const TONES: Partial<Record<Upload['state'], 'good' | 'danger' | 'warning'>> = {
+  done: 'good',
+  failed: 'danger',
+  conflict: 'warning',
+};
+const RETRY_LABELS: Partial<Record<Upload['state'], string>> = { conflict: 'Replace', failed: 'Retry' };
+const END_LABELS: Partial<Record<Upload['state'], string>> = { conflict: 'Skip', failed: 'Dismiss' };
+
 function UploadRow({ upload }: { readonly upload: Upload }) {
   const { state, sentBytes, file, path } = upload;
   const name = shownName(path.at(-1) ?? '');
-  const tone = state === 'done' ? 'good' : state === 'failed' ? 'danger' : state === 'conflict' ? 'warning' : undefined;
-  const again = state === 'conflict' ? 'Replace' : state === 'failed' ? 'Retry' : undefined;
-  const end = state === 'conflict' ? 'Skip' : state === 'failed' ? 'Dismiss' : 'Cancel';
+  const tone = TONES[state];
+  const again = RETRY_LABELS[state];
+  const end = END_LABELS[state] ?? 'Cancel';
   return (
     <li class={`upload tone-${tone ?? 'neutral'}`}>
       <Icon name={tone ?? 'upload'} size={18} />

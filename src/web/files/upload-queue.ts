@@ -112,9 +112,10 @@ async function run(upload: Upload): Promise<void> {
     update(upload, { state: 'done', transfer: undefined });
   } catch (error) {
     if (controller.signal.aborted || !mayPass(error)) abandon(upload);
+    const stateIfExists = upload.file === undefined ? 'done' : 'conflict';
     update(upload, {
       error,
-      state: !hasCode(error, 'EEXIST') ? 'failed' : upload.file === undefined ? 'done' : 'conflict',
+      state: hasCode(error, 'EEXIST') ? stateIfExists : 'failed',
     });
   }
   running--;

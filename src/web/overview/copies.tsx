@@ -75,12 +75,10 @@ export const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
 
 function MirrorState({ mirror }: { readonly mirror: MirrorReport }) {
   const detail = mirror.failure ?? transferText(mirror);
-  const [tone, word]: [Tone, string] =
-    mirror.failure !== null
-      ? ['danger', 'Failed']
-      : detail === undefined
-        ? ['good', 'Complete']
-        : ['info', 'Receiving'];
+  let badge: [Tone, string] = ['info', 'Receiving'];
+  if (mirror.failure !== null) badge = ['danger', 'Failed'];
+  else if (detail === undefined) badge = ['good', 'Complete'];
+  const [tone, word] = badge;
   return (
     <div class="copy-state">
       <Badge tone={tone} dot>

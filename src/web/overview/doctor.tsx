@@ -101,15 +101,16 @@ function Points({ report, reload }: { readonly report: DoctorReport; readonly re
   );
 }
 
+function openPointsText(open: number | undefined): string | undefined {
+  if (open === undefined) return undefined;
+  if (open === 0) return 'No point is open.';
+  return `${plural(open, 'point is', 'points are')} open.`;
+}
+
 export function Doctor({ load }: { readonly load: Load<DoctorReport> }) {
   const { data, error } = load;
   const open = error === undefined ? data?.open : undefined;
-  const summary =
-    open === undefined
-      ? undefined
-      : open === 0
-        ? 'No point is open.'
-        : `${plural(open, 'point is', 'points are')} open.`;
+  const summary = openPointsText(open);
   return (
     <Card title="What could still lose my files?" description={summary} flush>
       {data !== undefined && error !== undefined && (

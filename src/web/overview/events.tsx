@@ -95,9 +95,9 @@ export function EventsPage() {
   const load = useLoad(
     async (signal) => {
       for (let history = known.current; ;) {
-        const page: History = await (isCluster
-          ? control({ verb: 'events-all', after: history.next ?? {}, limit: PAGE_EVENTS })
-          : control({ verb: 'events', after: history.items.at(-1)?.id ?? 0, limit: PAGE_EVENTS }));
+        const page: History = isCluster
+          ? await control({ verb: 'events-all', after: history.next ?? {}, limit: PAGE_EVENTS })
+          : await control({ verb: 'events', after: history.items.at(-1)?.id ?? 0, limit: PAGE_EVENTS });
         history = { ...page, items: [...history.items, ...page.items].slice(-EVENTS_MAX) };
         if (page.items.length === 0 || signal.aborted) {
           known.current = history;

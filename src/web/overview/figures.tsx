@@ -34,12 +34,13 @@ function Tolerance({ status }: Props) {
   const left = status.disks_may_fail ?? 0;
   const zones = status.survival?.zones_may_fail ?? undefined;
   const parity = Math.max(left, Number(status.code.split('+')[1] ?? 0));
+  const leftText = left === 0 ? 'None left' : plural(left, 'more disk');
+  let tone = 'warning';
+  if (left === 0) tone = 'danger none';
+  else if (left === parity) tone = 'good';
   return (
-    <Figure
-      name="Redundancy"
-      value={status.survival?.known === false ? 'Not known yet' : left === 0 ? 'None left' : plural(left, 'more disk')}
-    >
-      <div class={`pips tone-${left === 0 ? 'danger none' : left === parity ? 'good' : 'warning'}`}>
+    <Figure name="Redundancy" value={status.survival?.known === false ? 'Not known yet' : leftText}>
+      <div class={`pips tone-${tone}`}>
         {Array.from({ length: parity }, (_, i) => (
           <span key={i} class={i < left ? 'left' : undefined} />
         ))}
@@ -76,8 +77,9 @@ function Scrub({ status }: Props) {
     String(job?.state)
   ];
   const active = job !== undefined && isActive(job);
+  const activity = job?.state === 'paused' ? 'Paused' : 'In progress';
   return (
-    <Figure name="Last scrub" value={active ? (job.state === 'paused' ? 'Paused' : 'In progress') : ended}>
+    <Figure name="Last scrub" value={active ? activity : ended}>
       <p class="muted small">
         {outcome ?? 'A scrub finds and repairs silent damage.'}{' '}
         <a class="nowrap" href={href(['disks'])}>

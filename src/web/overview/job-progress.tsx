@@ -21,7 +21,9 @@ function amountsOf(job: JobReport): string[] {
   const [done, total, format] = inBytes
     ? [job.done_bytes, job.total_bytes, formatBytes]
     : [job.done_items, job.total_items, formatCount];
-  const amounts = total > 0 ? [`${format(done)} of ${format(total)}`] : done > 0 ? [format(done)] : [];
+  let amounts: string[] = [];
+  if (total > 0) amounts = [`${format(done)} of ${format(total)}`];
+  else if (done > 0) amounts = [format(done)];
   return job.state === 'running' && job.rate_per_second > 0
     ? [...amounts, `${format(job.rate_per_second)}/s`]
     : amounts;

@@ -71,6 +71,12 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
   return { headline: 'The pool is degraded and needs attention.', remedy: worst.message, onDisksPage };
 }
 
+function openPointsClause(open: number | undefined): string {
+  if (open === undefined) return '';
+  if (open === 0) return ', and there is nothing to do';
+  return `, but ${plural(open, 'open point')} below could still lose files`;
+}
+
 /** @param open the number of the doctor's open points, if it is known */
 function adviceOf(status: StatusReport, open: number | undefined): Advice {
   const [worst] = status.problems;
@@ -134,12 +140,7 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
     present === status.disks.length && present > 1
       ? `All ${present} disks are`
       : plural(present, 'disk is', 'disks are');
-  const rest =
-    open === undefined
-      ? ''
-      : open === 0
-        ? ', and there is nothing to do'
-        : `, but ${plural(open, 'open point')} below could still lose files`;
+  const rest = openPointsClause(open);
   return { headline: 'The pool is healthy.', remedy: `${disks} working${rest}.`, onDisksPage: false };
 }
 

@@ -56,5 +56,6 @@ export function usedShare({ used_bytes: used, free_bytes: free }: DiskReport): n
 }
 
 export function spaceTone(share: number): Tone {
-  return share >= 0.95 ? 'danger' : share >= 0.85 ? 'warning' : 'info';
+  if (share >= 0.95) return 'danger';
+  return share >= 0.85 ? 'warning' : 'info';
 }

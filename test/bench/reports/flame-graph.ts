@@ -57,6 +57,11 @@ function colourOf(name: string): string {
   return '#e58a76';
 }
 
+function fitLabel(name: string, room: number): string {
+  if (room < 3) return '';
+  return name.length <= room ? name : `${name.slice(0, room - 1)}…`;
+}
+
 /** @throws Error there are no samples */
 export function flameGraph(text: string, title: string): string {
   const all = merge(text);
@@ -72,7 +77,7 @@ export function flameGraph(text: string, title: string): string {
         const width = share * (WIDTH - 2 * MARGIN);
         const x = MARGIN + (at / all.samples) * (WIDTH - 2 * MARGIN);
         const room = Math.floor((width - 6) * LETTERS);
-        const label = room < 3 ? '' : name.length <= room ? name : `${name.slice(0, room - 1)}…`;
+        const label = fitLabel(name, room);
         const box = `<rect x="${x.toFixed(1)}" y="@${level}" width="${Math.max(0.5, width - 0.5).toFixed(1)}" height="${ROW - 1}" fill="${colourOf(name)}"/>`;
         const words = label === '' ? '' : `<text x="${(x + 3).toFixed(1)}" y="#${level}">${escape(label)}</text>`;
         boxes.push(`<g><title>${escape(name)}: ${(100 * share).toFixed(1)} %</title>${box}${words}</g>`);

@@ -126,7 +126,9 @@ export function processorTable(report: Report): string {
   if (names.length === 0) return '';
   const rows = figuresOf(report).map((figure) => {
     const step = stepsByFigure.get(figure);
-    const per = step?.unit === 'MB/s' ? 'a MiB' : step?.operations === undefined ? 'each' : 'a file';
+    let per = 'a file';
+    if (step?.unit === 'MB/s') per = 'a MiB';
+    else if (step?.operations === undefined) per = 'each';
     return [
       `${step?.label ?? figure}: ${per}`,
       ...names.map((name) => show(daemonMicrosecondsOf(report, name, figure))),

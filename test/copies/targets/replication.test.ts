@@ -85,9 +85,9 @@ async function openSite(t: Test, objectLock?: true) {
       ).versions) {
         const reader = await store.open(bucket(), key, version);
         const content = reader && (await contentOfReader(reader));
-        lines.unshift(
-          `${key} ${content === undefined ? 'deleted' : content.length > 20 ? md5(content) : content.toString()}`,
-        );
+        let shown = 'deleted';
+        if (content !== undefined) shown = content.length > 20 ? md5(content) : content.toString();
+        lines.unshift(`${key} ${shown}`);
         await reader?.close();
       }
       return lines;
@@ -405,7 +405,9 @@ t.test(
   async (t) => {
     const near = await openSite(t, true);
     await aimAtMock(t, near, ({ url = '' }, response) => {
-      const status = /tagging|legal-hold/.test(url) ? 501 : url.includes('refused') ? 400 : 200;
+      let status = 200;
+      if (/tagging|legal-hold/.test(url)) status = 501;
+      else if (url.includes('refused')) status = 400;
       response.writeHead(status, { 'content-length': 0, etag: `"${md5(Buffer.from('a'))}"` }).end();
     });
     await near.objects.put('refused');

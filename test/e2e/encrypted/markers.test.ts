@@ -77,7 +77,8 @@ async function filesBelow(folder: string): Promise<string[]> {
   const entries = await readdir(folder, { withFileTypes: true }).catch(() => []);
   const paths = entries.map(async (entry) => {
     const path = join(folder, entry.name);
-    return entry.isDirectory() && entry.name !== 'mnt' ? filesBelow(path) : entry.isFile() ? [path] : [];
+    if (entry.isDirectory() && entry.name !== 'mnt') return filesBelow(path);
+    return entry.isFile() ? [path] : [];
   });
   return (await Promise.all(paths)).flat();
 }

@@ -170,11 +170,9 @@ class Writer {
 
   #someBytes(): number {
     const kind = this.#random.below(20);
-    return kind === 0
-      ? this.#random.below(BIG_BYTES_MAX)
-      : kind < 4
-        ? this.#random.below(600_000)
-        : this.#random.below(SMALL_BYTES_MAX);
+    if (kind === 0) return this.#random.below(BIG_BYTES_MAX);
+    if (kind < 4) return this.#random.below(600_000);
+    return this.#random.below(SMALL_BYTES_MAX);
   }
 
   #doubting(doubt: Doubt): void {

@@ -114,8 +114,10 @@ class Move {
         [this.target.client, this.client].map((client) => settingsOf(client, bucket)),
       );
       // MinIO lists the actions of a policy in random order, and its policies get a dialect here.
-      const same = (name: string, value: unknown): unknown =>
-        name === 'Dialect' ? undefined : name === 'Action' && Array.isArray(value) ? value.toSorted() : value;
+      const same = (name: string, value: unknown): unknown => {
+        if (name === 'Dialect') return undefined;
+        return name === 'Action' && Array.isArray(value) ? value.toSorted() : value;
+      };
       const sorted = (settings: unknown): unknown => JSON.parse(JSON.stringify(settings, same));
       t.strictSame(sorted(ours), sorted(theirs), `the settings of ${bucket}`);
     }

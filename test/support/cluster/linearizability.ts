@@ -55,7 +55,10 @@ class Search {
   constructor(history: readonly Operation[]) {
     const sorted = history.toSorted((a, b) => a.startMs - b.startMs);
     const mentioned = new Set(
-      sorted.flatMap((each) => (each.kind === 'swap' ? [each.expected] : each.kind === 'get' ? [each.value] : [])),
+      sorted.flatMap((each) => {
+        if (each.kind === 'swap') return [each.expected];
+        return each.kind === 'get' ? [each.value] : [];
+      }),
     );
     this.#answered = sorted.filter(({ endMs }) => endMs < Infinity);
     // Values that nobody saw or expected are interchangeable.

@@ -290,7 +290,9 @@ export class SimulatedDisk implements Disk {
 
   #deadError(path: string): OperatingError {
     const code = this.#dead ?? 'EIO';
-    const message = code === 'EIO' ? 'crashed' : code === 'EBADF' ? 'the disk was closed' : 'the disk is gone';
+    let message = 'the disk is gone';
+    if (code === 'EIO') message = 'crashed';
+    else if (code === 'EBADF') message = 'the disk was closed';
     return new OperatingError(code, message, { disk: this.directory, path });
   }
 }

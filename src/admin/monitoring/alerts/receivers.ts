@@ -120,7 +120,8 @@ export function shownTarget({ type, target, smtp }: Target): string {
 /** Chooses the format that the host is known to expect. */
 export function formatFor(url: string): (typeof WEBHOOK_FORMATS)[number] {
   const { hostname } = new URL(url);
-  return hostname === 'hooks.slack.com' ? 'slack' : hostname.startsWith('ntfy.') ? 'ntfy' : 'json';
+  if (hostname === 'hooks.slack.com') return 'slack';
+  return hostname.startsWith('ntfy.') ? 'ntfy' : 'json';
 }
 
 /** @throws OperatingError EINVAL */

@@ -135,7 +135,8 @@ export async function send(
     if (type === 'webhook') {
       await post(receiver, alert, signal);
     } else if (smtp !== undefined) {
-      await (await import('./smtp.js')).sendBySmtp(smtp, mailOf(target, alert), signal);
+      const { sendBySmtp } = await import('./smtp.js');
+      await sendBySmtp(smtp, mailOf(target, alert), signal);
     } else if (type === 'mail') {
       await run(['sendmail', '-i', '--', target], { input: sendmailInput(mailOf(target, alert)), signal });
     } else {

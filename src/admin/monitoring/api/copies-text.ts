@@ -20,14 +20,13 @@ export function progressText({
   seconds_left: left,
   retrying,
 }: TransferProgress): string {
+  let amounts: string[] = [];
+  if (total !== null && total > 0) amounts = [`${formatBytes(done)} of ${formatBytes(total)}`];
+  else if (done > 0) amounts = [formatBytes(done)];
   return [
     step,
     ...(fraction === null ? [] : [`${Math.floor(fraction * 100)}%`]),
-    ...(total !== null && total > 0
-      ? [`${formatBytes(done)} of ${formatBytes(total)}`]
-      : done > 0
-        ? [formatBytes(done)]
-        : []),
+    ...amounts,
     ...(left === null ? [] : [`${spanText(left)} left`]),
     ...(retrying === undefined ? [] : [`trying again, because ${retrying}`]),
   ].join(', ');
@@ -66,9 +65,7 @@ export function backupWarnings(backup: BackupReport, pool: string): string[] {
 }
 
 export function transferText({ transfer }: MirrorReport): string | undefined {
-  return transfer === null
-    ? undefined
-    : transfer === 'applying'
-      ? 'applying received changes'
-      : 'a transfer is running or can be resumed';
+  if (transfer === null) return undefined;
+  if (transfer === 'applying') return 'applying received changes';
+  return 'a transfer is running or can be resumed';
 }

@@ -13,7 +13,10 @@ export interface QuotaFigures {
 
 /** Returns the share of the limit that is closest to being reached. It is 0 without limits. */
 export function usedShare(quota: QuotaFigures): number {
-  const share = (used: number, max: number | null): number => (max === null ? 0 : max === 0 ? 1 : used / max);
+  const share = (used: number, max: number | null): number => {
+    if (max === null) return 0;
+    return max === 0 ? 1 : used / max;
+  };
   return Math.max(share(quota.bytes_used, quota.bytes_limit), share(quota.inodes_used, quota.inodes_limit));
 }
 

@@ -388,7 +388,9 @@ export function reasonWithoutPath(message: string, directory: string): string {
 /** Summarises the status in one line, for a service manager. */
 export function summaryOf({ state, mountpoint, health, disks, messages, s3 }: StatusReport): string {
   const there = disks.filter(({ present }) => present).length;
-  const how = state === 'read-only' ? 'Read-only' : state === 'served' ? 'Served' : 'Mounted';
+  let how = 'Mounted';
+  if (state === 'read-only') how = 'Read-only';
+  else if (state === 'served') how = 'Served';
   const where = `${how} ${mountpoint === null ? 'without a mount' : `at ${mountpoint}`}`;
   const endpoint = typeof s3?.endpoint === 'string' ? [`S3 is at ${s3.endpoint}.`] : [];
   return [`${where}: health ${health}, ${there} of ${plural(disks.length, 'disk')}.`, ...endpoint, ...messages].join(

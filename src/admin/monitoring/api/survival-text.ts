@@ -12,8 +12,9 @@ export function survivalSentence({
   }
   if (disks === 0) return `Pool "${pool}" may lose data if a disk fails.`;
   const zones = survival?.zones_may_fail ?? undefined;
-  const ofZones =
-    zones === undefined ? '' : zones === 0 ? ', but not that of every zone' : ` or ${plural(zones, 'zone')}`;
+  let ofZones = '';
+  if (zones === 0) ofZones = ', but not that of every zone';
+  else if (zones !== undefined) ofZones = ` or ${plural(zones, 'zone')}`;
   const device =
     survival?.on_one_device === true ? ' It does not survive the loss of the one device that holds them all.' : '';
   return `Pool "${pool}" now survives the loss of any ${plural(disks, 'disk')}${ofZones}.${device}`;

@@ -12,7 +12,8 @@ const ended = (text: string): string => text.replace(/\.?$/, '.');
 /** "12 changes wait, the oldest for 3 min" */
 export function backlogText({ backlog, lag_seconds: lag, scanning }: TargetReport): string {
   const waiting = `${plural(backlog, 'change waits', 'changes wait')}, the oldest for ${spanText(lag)}`;
-  return backlog > 0 ? waiting : scanning ? 'the bucket is being scanned' : 'nothing waits';
+  if (backlog > 0) return waiting;
+  return scanning ? 'the bucket is being scanned' : 'nothing waits';
 }
 
 export function behindText(target: TargetReport): string | undefined {

@@ -54,6 +54,11 @@ export function beginAdminAction(
   return { id, startedMs: clock.monotonicMs(), caller, operation, details: { ...details } };
 }
 
+function resultOfOutcome(outcome: Result | Failure): Result {
+  if (typeof outcome === 'string') return outcome;
+  return ['EPERM', 'EACCES'].includes(outcome.code) ? 'denied' : 'failed';
+}
+
 export class AdminLog {
   readonly queue: LineQueue;
   /** Takes the line of an action that counts as a request. */
@@ -97,7 +102,7 @@ export class AdminLog {
       sudo_user: bounded(caller.sudoUser, NAME_LENGTH_MAX),
       pid: caller.pid,
       operation,
-      result: typeof outcome === 'string' ? outcome : ['EPERM', 'EACCES'].includes(outcome.code) ? 'denied' : 'failed',
+      result: resultOfOutcome(outcome),
       error: failure?.code,
       reason: bounded(failure?.message, TEXT_LENGTH_MAX),
       duration_ms: Math.round(this.clock.monotonicMs() - startedMs),

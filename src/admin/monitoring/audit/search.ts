@@ -156,7 +156,10 @@ export class AuditSearch {
       if (source.ended || source.matches.length > 0) continue;
       const lines = await source.reader[direction]();
       source.ended = lines === undefined;
-      source.matches = (lines ?? []).flatMap((stored) => this.#match(source.kind, stored, counts) ?? []).reverse();
+      source.matches = (lines ?? [])
+        .map((stored) => this.#match(source.kind, stored, counts))
+        .filter((match) => match !== undefined)
+        .reverse();
     }
     return this.#sources.some(({ ended }) => !ended);
   }

@@ -87,9 +87,11 @@ export class HardwareWatch {
       }),
     );
     // One smartctl runs at a time. The name of a device that has gone may belong to another one by then.
-    for (const { id, disk, known } of asksSmart ? identified.flat() : []) {
-      if (!signal.aborted && diskSet.members().some((each) => each.disk === disk)) {
-        state.hardware[id] = await withSmart(known, signal);
+    if (asksSmart) {
+      for (const { id, disk, known } of identified.flat()) {
+        if (!signal.aborted && diskSet.members().some((each) => each.disk === disk)) {
+          state.hardware[id] = await withSmart(known, signal);
+        }
       }
     }
   }

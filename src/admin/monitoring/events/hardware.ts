@@ -96,11 +96,12 @@ export async function withSmart(known: Known, signal: AbortSignal): Promise<Know
     }
   }
   const kept = asleep || known.smart === 'failing' ? known.smart : null;
+  const assessment = passed ? 'passed' : 'failing';
   return {
     ...known,
     model: firstLabel(told.model_name, told.scsi_model_name, known.model),
     serial: firstLabel(told.serial_number, known.serial),
-    smart: passed === undefined ? kept : passed ? 'passed' : 'failing',
+    smart: passed === undefined ? kept : assessment,
     readings,
   };
 }

@@ -8,7 +8,7 @@ export const MESSAGE_CHARACTERS_MAX = 1000;
 
 /** How often the daemon looks for a sign of change. This costs no I/O. */
 export const WATCH_INTERVAL_MS = 1000;
-/** How often it reads the full status without such a sign. That probes every disk. */
+/** How often the daemon reads the full status without a sign of change. That probes every disk. */
 export const STATUS_INTERVAL_MS = 30_000;
 
 /** A problem is reported once it has lasted this long, because a dying disk passes through several states. */

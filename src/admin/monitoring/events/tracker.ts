@@ -124,7 +124,7 @@ export class EventTracker {
       const message = `${finder} found damaged or missing shards.${places.join('')} Heal rebuilds them from the other disks.`;
       conditions.set('damage', { kind: 'damage-found', severity: 'warning', message, settleMs: last ? 0 : SETTLE_MS });
     } else if (status.endangered_blobs > 0) {
-      conditions.set('damage', isOpen ? 'unknown' : this.#endangered(status));
+      conditions.set('damage', isOpen ? 'unknown' : this.#endangeredCondition(status));
     }
     // A read-only pool can neither record nor repair the damage.
     else if (isOpen && (isScrubbing(status) || status.state === 'read-only')) {
@@ -133,7 +133,7 @@ export class EventTracker {
   }
 
   /** Data that is written during an outage lacks shards, which needs no second alert. */
-  #endangered(status: StatusReport): Condition {
+  #endangeredCondition(status: StatusReport): Condition {
     const expected = hasOutage(status) || Object.keys(this.#state.troubles).some((key) => key.startsWith('disk:'));
     const message = `${plural(status.endangered_blobs, 'blob lacks', 'blobs lack')} shards. Heal rebuilds them as soon as the disks allow.`;
     return {

@@ -111,6 +111,7 @@ async function tryWriteAccess(directory: string): Promise<void> {
   await access(directory, constants.W_OK);
   const path = join(directory, LOCK_FILE);
   if ((await lstat(path)).isFile()) {
-    await (await open(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK)).close();
+    const lockFile = await open(path, constants.O_RDWR | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+    await lockFile.close();
   }
 }

@@ -340,9 +340,8 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
     freeBytes: open?.freeBytes,
     writeRefusal: open?.writeRefusal,
   };
-  for (const { title, code: needs, uses, freeBytes = Infinity, writeRefusal } of typeof classes === 'object'
-    ? classes
-    : [whole]) {
+  const checkedClasses = typeof classes === 'object' ? classes : [whole];
+  for (const { title, code: needs, uses, freeBytes = Infinity, writeRefusal } of checkedClasses) {
     // A write skips a disk that is offline, but it fails if a disk that it needs is full.
     const targets = measured.filter(
       ({ report }) => report.role === 'data' && report.state !== 'draining' && uses(report.number),
@@ -365,13 +364,10 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
   }
   if (stateFolder === undefined) return;
   const { path, freeBytes, freeInodes, readOnly } = stateFolder;
-  const fault = readOnly
-    ? 'is read-only'
-    : freeBytes < STATE_FREE_BYTES_MIN
-      ? 'is full'
-      : lacksInodes(freeInodes)
-        ? 'is out of inodes'
-        : '';
+  let fault = '';
+  if (readOnly) fault = 'is read-only';
+  else if (freeBytes < STATE_FREE_BYTES_MIN) fault = 'is full';
+  else if (lacksInodes(freeInodes)) fault = 'is out of inodes';
   if (fault !== '') {
     yield problem(
       'state-folder',

@@ -11,7 +11,8 @@ const JOB_STATES: readonly JobState[] = ['idle', 'waiting', 'running', 'paused',
 
 function progressOf({ state, doneBytes, totalBytes, doneItems, totalItems }: Job): number {
   if (state === 'done') return 1;
-  return Math.min(1, totalBytes > 0 ? doneBytes / totalBytes : totalItems > 0 ? doneItems / totalItems : 0);
+  if (totalBytes > 0) return Math.min(1, doneBytes / totalBytes);
+  return totalItems > 0 ? Math.min(1, doneItems / totalItems) : 0;
 }
 
 function addJobs(scrape: Scrape, { pool: { jobs } }: MetricsSources): void {

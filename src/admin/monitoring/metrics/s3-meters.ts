@@ -24,6 +24,12 @@ export interface S3Counters extends BodyBytes {
   readonly workers?: WorkersState | undefined;
 }
 
+function statusClassOf(status: number): '2xx' | '3xx' | '4xx' | '5xx' {
+  if (status < 300) return '2xx';
+  if (status < 400) return '3xx';
+  return status < 500 ? '4xx' : '5xx';
+}
+
 export class S3Meters {
   /** The names come from the server's table of routes, and never from a client. */
   readonly #meters = new Map<string, OperationMeter>();
@@ -46,7 +52,7 @@ export class S3Meters {
       this.#meters.set(operation, meter);
     }
     meter.done(durationMs, status >= 500);
-    this.#responses[status < 300 ? '2xx' : status < 400 ? '3xx' : status < 500 ? '4xx' : '5xx']++;
+    this.#responses[statusClassOf(status)]++;
     this.#directBytes[method === 'GET' ? 'read' : 'write'] += directBytes;
     this.#bytesIn += bytesIn;
     this.#bytesOut += bytesOut;

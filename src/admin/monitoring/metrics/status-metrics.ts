@@ -7,8 +7,11 @@ import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskReport, ProblemCode, ShownDiskState, StatusReport } from '../api/status-report.js';
 import { stateSet, type Scrape, type Series } from './scrape.js';
 
-/** Each code has a series at all times, so that a graph shows when a problem began and ended. */
-const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
+/**
+ * Each code has a series at all times, so that a graph shows when a problem began and ended. Only the keys are used:
+ * the record makes the compiler check that no code is missing.
+ */
+const ALL_PROBLEM_CODES: Readonly<Record<ProblemCode, 0>> = {
   'daemon-dead': 0,
   destroyed: 0,
   detached: 0,
@@ -47,7 +50,7 @@ const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
 const DISK_STATES: readonly ShownDiskState[] = ['online', 'suspect', 'offline', 'failed', 'draining', 'healing'];
 
 function addRedundancy(scrape: Scrape, status: StatusReport): void {
-  const problems = Object.keys(NO_PROBLEMS).map((code): Series => [
+  const problems = Object.keys(ALL_PROBLEM_CODES).map((code): Series => [
     { code },
     status.problems.filter((each) => each.code === code).length,
   ]);
@@ -140,7 +143,8 @@ function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
   scrape.gauge('disk_taken_offline', 'Whether the operator took a disk offline.', planned);
   scrape.gauge('disk_smart_failing', 'Whether a disk fails its SMART self-assessment.', failing);
   const alarming = perDisk(({ hardware }) => {
-    const known = SMART_MEASURES.flatMap((measure) => isAlarming(measure, hardware?.readings) ?? []);
+    const verdicts = SMART_MEASURES.map((measure) => isAlarming(measure, hardware?.readings));
+    const known = verdicts.filter((verdict) => verdict !== undefined);
     return known.length === 0 ? null : known.includes(true);
   });
   scrape.gauge('disk_smart_warning', 'Whether a SMART reading of a disk needs attention.', alarming);
@@ -180,7 +184,7 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   );
   perBackup('running', 'Whether a backup is running.', (each) => each.running !== null);
   perBackup('progress_ratio', 'The part of the present step that is done.', (each) => each.running?.fraction);
-  // The path of a mirror is the name of a file, so it cannot be a label.
+  // Metrics must not reveal file names, and only its path identifies a mirror. The mirrors are therefore summarised.
   const oldest = replicas?.length ? Math.min(...replicas.map((each) => each.state_at ?? 0)) : undefined;
   scrape.gauge('replicas', 'The number of directories that are mirrors.', replicas?.length);
   scrape.gauge(
@@ -202,7 +206,7 @@ function addTargets(scrape: Scrape, { targets }: StatusReport): void {
   gauge('failing', 'Whether the last delivery to a target has failed.', (each) => each.failure !== null);
   gauge(
     'dropped_changes',
-    'The changes that have found the backlog full, since the count was reset.',
+    'The changes that were dropped because the backlog was full, since the count was reset.',
     (each) => each.dropped,
   );
   gauge('failed_versions', 'The versions that could not be replicated.', (each) => each.failed);

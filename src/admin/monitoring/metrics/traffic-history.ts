@@ -69,18 +69,18 @@ export class TrafficSampler {
   constructor(sources: FrontEndSources) {
     let before = read(sources);
     this.stop = repeatEvery(sources.clock, SAMPLE_INTERVAL_MS, () => {
-      const now = read(sources);
-      const seconds = (now.monotonicMs - before.monotonicMs) / 1000;
+      const latest = read(sources);
+      const seconds = (latest.monotonicMs - before.monotonicMs) / 1000;
       const time = sources.clock.now().seconds;
       // A chart needs ascending times, also after the system's clock was set back.
       while ((this.#samples.at(-1)?.time ?? -Infinity) >= time) this.#samples.pop();
       this.#samples.push({
         time,
-        mount: pointOf(now.mount, before.mount, seconds),
-        s3: pointOf(now.s3, before.s3, seconds),
+        mount: pointOf(latest.mount, before.mount, seconds),
+        s3: pointOf(latest.s3, before.s3, seconds),
       });
       if (this.#samples.length > SAMPLES_KEPT) this.#samples.shift();
-      before = now;
+      before = latest;
     });
   }
 

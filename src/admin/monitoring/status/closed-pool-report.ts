@@ -167,6 +167,13 @@ async function examine(
   const { directory, id, number, role, zone, voter } = member;
   const fileSystem = disk && (await fileSystemState(disk.directory));
   const { totalBytes = 0, freeBytes = 0 } = disk?.capacity ?? {};
+  let reason: string | null = null;
+  if (disk === undefined) {
+    reason =
+      inPlace instanceof OperatingError
+        ? reasonWithoutPath(inPlace.message, inPlace.disk ?? member.directory)
+        : 'its directory holds a different disk';
+  }
   const report: DiskReport = {
     path: directory,
     id,
@@ -175,12 +182,7 @@ async function examine(
     zone: zone ?? null,
     state: shownState(disk === undefined ? 'offline' : 'online', member.state, false),
     present: disk !== undefined,
-    reason:
-      disk !== undefined
-        ? null
-        : inPlace instanceof OperatingError
-          ? reasonWithoutPath(inPlace.message, inPlace.disk ?? member.directory)
-          : 'its directory holds a different disk',
+    reason,
     voter,
     size_bytes: totalBytes,
     used_bytes: totalBytes - freeBytes,

@@ -141,16 +141,15 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     ...(await secretNotes(pool, examined, warnings.length > 0)),
   ];
   remarks.push(...(await loanNotes(pool, lost)), ...restoreNotes(pool));
-  const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
+  let running: 'mounted' | 'served' | undefined;
+  if (mountpoint !== undefined) running = 'mounted';
+  else if (options.served === true) running = 'served';
+  let state: StatusReport['state'] = running ?? 'unmounted';
+  if (running !== undefined && (options.readOnly || pool.readOnlyReason !== undefined)) state = 'read-only';
   return {
     pool: name,
     pool_id: membership.poolId,
-    state:
-      running === undefined
-        ? 'unmounted'
-        : options.readOnly || pool.readOnlyReason !== undefined
-          ? 'read-only'
-          : running,
+    state,
     health,
     problems,
     ...withUnusableSpace(warnings, examined, membership, pool.namespace.classes.defined),
@@ -283,14 +282,23 @@ async function probeMembers({ diskSet, diskErrors }: Pool): Promise<ProbedMember
         await takeOffline(diskSet, each.member.number, probe.error);
       }
       const { member, state, disk, reason, readOnly, returned, reservedBytes } = each;
-      const now = { member, state, disk, reason, readOnly, errors: diskErrors.countOf(each), returned, reservedBytes };
-      if (disk === undefined) return { ...now, probe: undefined };
+      const latest = {
+        member,
+        state,
+        disk,
+        reason,
+        readOnly,
+        errors: diskErrors.countOf(each),
+        returned,
+        reservedBytes,
+      };
+      if (disk === undefined) return { ...latest, probe: undefined };
       // The disk went offline and came back while the probe ran.
-      if (disk !== probed) return { ...now, probe: await probeDisk(disk) };
+      if (disk !== probed) return { ...latest, probe: await probeDisk(disk) };
       if (probe?.outcome === 'failed' && !shortageCodes.has(probe.error.code)) {
-        return { ...now, state: 'offline', disk: undefined, reason: probe.error, probe: undefined };
+        return { ...latest, state: 'offline', disk: undefined, reason: probe.error, probe: undefined };
       }
-      return { ...now, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
+      return { ...latest, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
     }),
   );
 }
@@ -340,15 +348,13 @@ function examine(
   const { member, probe } = each;
   const answer = probe?.outcome === 'answered' ? probe : undefined;
   const report = diskReport(each, endangered, counted);
+  let unanswered: string | undefined;
+  if (probe?.outcome === 'failed') unanswered = probe.error.message;
+  else if (probe?.outcome === 'late') unanswered = 'it did not answer in time';
   return {
     report,
     readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
-    unanswered:
-      probe?.outcome === 'failed'
-        ? probe.error.message
-        : probe?.outcome === 'late'
-          ? 'it did not answer in time'
-          : undefined,
+    unanswered,
     harmfulSetting: answer?.harmfulSetting,
     emptied: emptied.has(member.number),
     directory: report.path,

@@ -171,8 +171,10 @@ export class PoolSurvival {
   #classNow(row: ClassRow, domains: FailureDomains): number {
     if (!this.#isKnown) return 0;
     const { damaged, borrowedLack = 0, lost } = this.evidence;
-    const lacking = (code: CodeContent): number =>
-      code.isBorrowed ? borrowedLack : damaged.endangered > 0 ? code.lacking : 0;
+    const lacking = (code: CodeContent): number => {
+      if (code.isBorrowed) return borrowedLack;
+      return damaged.endangered > 0 ? code.lacking : 0;
+    };
     const spreads = this.#spreads(row, this.#usedBy(row), lacking);
     // This covers the damage that was found after the count. It already allows for the lost disks.
     const spare = damaged.spare.get(row.number) ?? Infinity;

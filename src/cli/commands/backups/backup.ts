@@ -35,7 +35,7 @@ is 10 if the copy lacks files, which the command names.`,
     await client.request({ verb: 'backup-run', name, force });
     return outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
   });
-  const result = must(ran, 'it has run');
+  const result = must(ran, 'a finished backup has a result');
   const {
     at,
     sent_bytes: sent,
@@ -88,7 +88,7 @@ restore. The status then shows that, and the next run sends the data again.`,
     damaged_points: damaged = [],
     repaired_objects: repaired = 0,
     notes = [],
-  } = must(checked, 'it has checked');
+  } = must(checked, 'a finished check has a result');
   const success = quick ? 'has all its objects, whose data was not read' : 'restores';
   const verdict = problems.length > 0 ? `has ${plural(problems.length, 'problem')}` : success;
   output.warnings(notes);
@@ -123,7 +123,7 @@ The last copy and the last good copy always stay.`,
     await client.request({ verb: 'backup-forget', name, points: point === undefined ? 'damaged' : [point] });
     return outcomeOf(client, progressBar(output));
   });
-  const result = must(forgot, 'it has removed them');
+  const result = must(forgot, 'a finished removal has a result');
   output.warnings(result.notes);
   output.line(`Removed ${plural(result.removed_points, 'point')} from backup "${name}".`);
   output.result({ pool, name, ...result });

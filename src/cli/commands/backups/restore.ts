@@ -25,12 +25,12 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
     },
     '--into <DIR>': { about: 'a new or empty directory', required: true },
     '--at <TIME>': {
-      about: 'the newest point that is not later, such as "2031-05-17 14:30" or "2 days ago"',
+      about: 'the newest point at or before this time, such as "2031-05-17 14:30" or "2 days ago"',
       parse: parseAt,
     },
     '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
     '--source <ID>': {
-      about: 'take the points of this pool, if the repository has those of several',
+      about: 'the pool that was backed up, if the repository has points of several pools',
       conflicts: ['point'],
     },
     '--path <PATH>': 'only this directory or file, from the top of what was copied',
@@ -46,8 +46,8 @@ writable. If the command is interrupted, run it again to continue.
 
 A whole point that goes into / or to its original path comes back with its
 buckets, locks, quotas, classes and notifications. Its lifecycle rules wait for
-"ostraka lifecycle confirm". Any other restore makes a plain copy of the files,
-which opens them to no new user and can be deleted again.`,
+"ostraka lifecycle confirm". Any other restore makes a plain copy of the files.
+The copy gives no additional user access to them, and you can delete it.`,
   examples: [
     'photos --from s3://backups/nas --into /',
     'photos --from vault --into old --at "2 days ago"',
@@ -81,7 +81,7 @@ which opens them to no new user and can be deleted again.`,
     }
     return outcomeOf(client, progressBar(output));
   });
-  const result = must(received, 'it has restored');
+  const result = must(received, 'a finished restore has a result');
   output.warnings(result.notes);
   const kept = result.snapshot === '' ? '' : ` Snapshot "${result.snapshot}" keeps it too.`;
   output.line(`Restored the state of ${formatTime(result.state_at)} into ${result.into}.${kept}`);

@@ -53,7 +53,7 @@ its base. "ostraka backup" does all of this on a schedule.`,
     });
     return exchange(client, { to: process.stdout }, progressBar(output));
   });
-  const result = must(sent, 'it has sent');
+  const result = must(sent, 'a finished send has a result');
   reportIncomplete(output, result.incomplete, 'The stream has all other files.');
   if (output.wantsJson) {
     output.note(JSON.stringify({ pool, ...result }));
@@ -120,7 +120,7 @@ truncated, altered, out of order or from another tree.`,
     const { received } = await exchange(client, { from: process.stdin }, progressBar(output)).catch(
       refusesTransfer(STREAM_FAULTS),
     );
-    const result = must(received, 'it has received');
+    const result = must(received, 'a finished receive has a result');
     output.warnings(result.notes);
     output.line(`${into} now has the state of ${formatTime(result.state_at)}. Snapshot "${result.snapshot}" keeps it.`);
     reportIncomplete(

@@ -451,21 +451,25 @@ async function awaitSuccessors(
 ): Promise<string | undefined> {
   const endMs = systemClock.monotonicMs() + MOVE_LIMIT_MS;
   while (systemClock.monotonicMs() < endMs) {
-    const now = await readRegistry(kv);
-    if (now.rollback !== undefined) return 'the cluster is halted, and its recovery may need them';
+    const latest = await readRegistry(kv);
+    if (latest.rollback !== undefined) return 'the cluster is halted, and its recovery may need them';
     // A command that is repeated no longer knows which holders are new.
     const isNew = (name: string, partition: number): boolean =>
       !before.nodes.has(node) || !holdersOf(before, partition).includes(name);
     const awaitsPlacement = (partition: number): boolean => {
-      const isStillHolder = now.placement.holders[partition]?.includes(node) === true;
-      return isStillHolder && !now.nodes.has(node) && placingNode(now) !== undefined;
+      const isStillHolder = latest.placement.holders[partition]?.includes(node) === true;
+      return isStillHolder && !latest.nodes.has(node) && placingNode(latest) !== undefined;
     };
     const isLoading = (partition: number): boolean => {
-      const successors = holdersOf(now, partition).filter((name) => isNew(name, partition) && now.alive.has(name));
-      return successors.some((name) => !isUpToDate(now, name, partition));
+      const successors = holdersOf(latest, partition).filter(
+        (name) => isNew(name, partition) && latest.alive.has(name),
+      );
+      return successors.some((name) => !isUpToDate(latest, name, partition));
     };
 
-    const waiting = partitionsOf(now.config).filter((partition) => awaitsPlacement(partition) || isLoading(partition));
+    const waiting = partitionsOf(latest.config).filter(
+      (partition) => awaitsPlacement(partition) || isLoading(partition),
+    );
     if (waiting.length === 0) return undefined;
     output.progress('Leaving', { state: `other nodes are loading ${plural(waiting.length, 'partition')}` });
     await systemClock.sleep(POLL_MS);

@@ -13,9 +13,10 @@ is partition 0. Its JSON then has an entry for each partition, so check your
 scripts first. Existing definitions, such as backups, stay as they are.`,
   examples: ['big', 'big all'],
 }).action(async ({ output, send }, given) => {
-  const report = await (given.scope === undefined
-    ? send({ verb: 'cluster-scope' })
-    : send({ verb: 'cluster-scope-set', scope: given.scope }));
+  const report =
+    given.scope === undefined
+      ? await send({ verb: 'cluster-scope' })
+      : await send({ verb: 'cluster-scope-set', scope: given.scope });
   output.line(`The name "${report.cluster}" stands for ${report.scope === 'all' ? 'all partitions' : 'partition 0'}.`);
   output.result(report);
 });

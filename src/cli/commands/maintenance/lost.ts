@@ -114,7 +114,7 @@ async function fromBackup(
     await client.request({ verb: 'lost-from-backup', name, unverified });
     return outcomeOf(client, progressBar(output));
   });
-  const result = must(outcome.put_back, 'it has put data back');
+  const result = must(outcome.put_back, 'a finished repair has a result');
   const { files, bytes, incomplete, notes } = result;
   output.warnings(notes);
   if (bytes === 0 && incomplete === undefined) {

@@ -346,7 +346,8 @@ async function printLosses(
         'reading it fails with EIO:',
     ),
   );
-  for (const path of listPath === undefined ? paths : paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
+  const shownPaths = listPath === undefined ? paths : paths.slice(0, SHOWN_FILES);
+  for (const path of shownPaths) output.line(`  ${path}`);
   if (listPath === undefined) return;
   const list = await createTemporary(listPath, 0o600);
   await list.writeFile(report.lostFiles.map((path) => `/${path}\n`).join(''), 'latin1').finally(() => list.close());

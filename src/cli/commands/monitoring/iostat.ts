@@ -115,10 +115,10 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
     let failed = false;
     for (const name of names ?? (await definedPools(context.folders))) {
       try {
-        const now = await sample(context, name, pool !== undefined);
-        if (now === undefined) continue;
-        reports.push(trafficReport(name, now, previous.get(name)));
-        previous.set(name, now);
+        const latest = await sample(context, name, pool !== undefined);
+        if (latest === undefined) continue;
+        reports.push(trafficReport(name, latest, previous.get(name)));
+        previous.set(name, latest);
       } catch (thrown) {
         const error = asOperatingError(thrown);
         const restarts = previous.has(name) && (error.code === 'EBUSY' || error.code === 'ECONNRESET');
@@ -149,7 +149,7 @@ async function report(context: Context, { pool, intervalMs, count }: Schedule): 
  */
 async function sample(context: Context, name: string, required: boolean): Promise<TrafficSample | undefined> {
   const asked = askDaemon(context, name, { verb: 'traffic' });
-  const found = await (required ? asked : asked.catch(ignoreCodes('ECONNRESET')));
+  const found = required ? await asked : await asked.catch(ignoreCodes('ECONNRESET'));
   if (found !== undefined || !required) return found;
   const definition = await readDefinition(context.folders, name);
   await refuseWaitingMount(definition);

@@ -80,7 +80,7 @@ async function remount(
   // A remount clears every flag that is not listed.
   const mounts = await mountsAt(directory);
   const flags = mounts.at(-1)?.flags.split(',');
-  const kept = ['nosuid', 'nodev'].filter((flag) => flags?.includes(flag) !== false);
+  const kept = ['nosuid', 'nodev'].filter((flag) => flags === undefined || flags.includes(flag));
   const options = ['remount', ...kept, ...changed].join(',');
   await runProgram('mount', ['-i', '--options-mode', 'ignore', '-o', options, resolve(directory)]);
 }

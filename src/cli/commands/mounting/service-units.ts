@@ -301,7 +301,7 @@ function serviceText(options: UnitOptions): string {
 
 export const hostUnitName = (cluster: string): string => `ostraka-host@${cluster}.service`;
 
-/** Returns the service of a cluster's host. @param options those of its store, with the supervisor's command */
+/** Returns the service of a cluster's host. @param options the options of its store, with the supervisor's command */
 export function hostUnit(cluster: string, options: UnitOptions): string {
   return lines(
     `# Runs etcd, the store and the node of this host of the Ostraka cluster "${cluster}".`,

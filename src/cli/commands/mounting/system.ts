@@ -1,4 +1,4 @@
-/** What the commands that install Ostraka on a machine, or run its programs, share. */
+/** Helpers for the commands that install Ostraka on a machine or run the machine's programs. */
 import { spawn } from 'node:child_process';
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -74,9 +74,11 @@ export function fstabEntries(text: string): Map<string, readonly string[]> {
 }
 
 /**
- * Returns the mount points that are mounted or listed in fstab, except the root, on the way to each disk and to each
- * symbolic link that leads there. If a disk has none, its own directory is returned: it may be a plain directory, or a
- * mount point that another program manages.
+ * Returns the mount points that the disks depend on: every one on the path of a disk, or of a symbolic link that leads
+ * to a disk. A directory other than the root counts as a mount point if it is mounted or listed in fstab.
+ *
+ * If a disk's path has no mount point, its own directory is returned, because another program may mount something
+ * there.
  */
 export function mountsToWaitFor(
   disks: readonly PhysicalPath[],

@@ -211,7 +211,10 @@ export async function unitOptions(
   };
   // RequiresMountsFor= does not follow symbolic links.
   const behindLinks = [await real(folders.config), await real(folders.state)];
-  if (mountpoint !== undefined) behindLinks.push(dirname(await real(resolve(mountpoint))));
+  if (mountpoint !== undefined) {
+    const realMountpoint = await real(resolve(mountpoint));
+    behindLinks.push(dirname(realMountpoint));
+  }
   const neededPaths = [...disks, ...keyPlaces].map(({ path }) => path).concat(behindLinks);
 
   return {

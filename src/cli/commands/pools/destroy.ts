@@ -73,7 +73,8 @@ cleans a disk that was removed from a pool.`,
       });
     },
   };
-  const result = await (disk === undefined ? destroyPool(options) : destroyLeftovers(options, disk.map(resolvePlace)));
+  const result =
+    disk === undefined ? await destroyPool(options) : await destroyLeftovers(options, disk.map(resolvePlace));
   // Without --disk, the log is gone with the pool.
   await record('ok');
   const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };

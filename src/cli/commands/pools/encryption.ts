@@ -243,7 +243,7 @@ async function begin(context: Session, selectsSlot = false): Promise<Keyring> {
     ...unlocked,
     context,
     definition,
-    list: must(newestAuthentic(unlocked.keys, definition.poolId, lists), 'it was unlocked'),
+    list: must(newestAuthentic(unlocked.keys, definition.poolId, lists), 'an unlocked pool has authentic key slots'),
   };
 }
 
@@ -277,7 +277,7 @@ function refuseTwoInputs(context: Context, newKeyFile: string | undefined): void
   }
 }
 
-/** Has the daemon replace the slots `from` with `to`, unless another command has changed them. */
+/** Asks the daemon to replace the slots `from` with `to`, unless another command has changed them. */
 async function send(
   { keys, list }: Keyring,
   client: Client,

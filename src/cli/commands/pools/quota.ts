@@ -107,9 +107,10 @@ hard link from one quota into another also fails with EXDEV.`,
     }
     const holder = await holderOf(context, given);
     const limits = { bytes, inodes };
-    const set = await (holder === undefined
-      ? setDirectory(context, pool, dir, limits, wait)
-      : setHolder(context, holder, limits, wait));
+    const set =
+      holder === undefined
+        ? await setDirectory(context, pool, dir, limits, wait)
+        : await setHolder(context, holder, limits, wait);
     if (output.wantsJson) output.json(set);
     else print(output, [set], '');
   }),

@@ -16,7 +16,7 @@ const TRANSIENT_CODES: ReadonlySet<string> = new Set<ErrnoName>([
   'EPIPE',
   'EROFS',
 ]);
-/** How long such a failure may last before the command reports it. */
+/** How long a transient failure may last before the command reports it. */
 const TRANSIENT_LIMIT_MS = 120_000;
 
 const TAKES = {

@@ -10,7 +10,8 @@ export async function readBytes(file: string | undefined, what: string, bytesMax
   const where = path === undefined ? {} : { path };
   let data = Buffer.alloc(0);
   try {
-    for await (const piece of path === undefined ? process.stdin : createReadStream(path)) {
+    const input = path === undefined ? process.stdin : createReadStream(path);
+    for await (const piece of input) {
       data = Buffer.concat([data, piece as Buffer]);
       if (data.length > bytesMax) break;
     }

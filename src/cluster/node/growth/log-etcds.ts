@@ -27,7 +27,7 @@ function unguarded(kv: KeyValueStore): Leadership['transact'] {
 export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: WantedEtcd): Promise<string[]> {
   const registry = await findRegistry(kv);
   const published = registry?.config.partitions ?? 0;
-  const client = must(kv.logEtcds, 'it is the client of a cluster').connect(endpoints);
+  const client = must(kv.logEtcds, 'the etcd client belongs to a cluster').connect(endpoints);
   try {
     const { values } = await client.transact(
       [],

@@ -10,7 +10,7 @@ import { plural } from '../../../base/plural.js';
 export interface Partitions {
   /** It grows when a partition is added. */
   readonly count: () => number;
-  /** Has one partition answer by itself. */
+  /** Asks one partition to answer by itself. */
   readonly ask: (partition: number, request: AnyRequest) => Promise<unknown>;
 }
 

@@ -253,7 +253,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     };
   }
 
-  /** Has another partition run a request for the operator's files. @throws OperatingError */
+  /** Asks another partition to run a request for the operator's files. @throws OperatingError */
   async delegate(partition: number, request: SiteRequest, headers: SiteRequest['headers']): Promise<S3Response> {
     await this.#caller.call(this.existing(partition), 'openConsole', undefined);
     return forwardForOperator(this.#options.peers, this.#operatorConnections, partition, request, headers);
@@ -266,7 +266,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   /**
-   * Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's.
+   * Asks another partition to run the S3 request of a console's user. Returns undefined if the request is this one's.
    * @throws S3Error
    */
   async forward(
@@ -346,7 +346,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
       return defineEverywhere(route, request, {
         count: () => this.partitions(),
         ask: (partition, sent) =>
-          partition === this.partition ? this.#confirmed(answer(sent)) : this.ask(partition, sent),
+          partition === this.partition ? this.#confirmAfter(answer(sent)) : this.ask(partition, sent),
       });
     }
 
@@ -388,7 +388,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   async #answerLocally(local: () => Promise<unknown>): Promise<unknown> {
     await this.#copiedAccounts?.refresh();
-    return this.#confirmed(local());
+    return this.#confirmAfter(local());
   }
 
   byLoad(): Promise<number[]> {
@@ -455,7 +455,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   /** An error reveals as much of the partition's state as a result does. */
-  #confirmed<T>(answer: Promise<T>): Promise<T> {
+  #confirmAfter<T>(answer: Promise<T>): Promise<T> {
     return answer.finally(() => this.#confirm());
   }
 
@@ -493,18 +493,18 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     return {
       // What `open` has confirmed does not change, so its parts and ranges need no confirmation.
       ...source,
-      head: (name) => this.#confirmed(source.head(name)),
-      marker: (name) => this.#confirmed(source.marker(name)),
-      bySourceId: (name) => this.#confirmed(source.bySourceId(name)),
-      open: (name) => this.#confirmed(source.open(name)),
+      head: (name) => this.#confirmAfter(source.head(name)),
+      marker: (name) => this.#confirmAfter(source.marker(name)),
+      bySourceId: (name) => this.#confirmAfter(source.bySourceId(name)),
+      open: (name) => this.#confirmAfter(source.open(name)),
       accounts: () =>
         this.#ownedAccounts?.copy() ??
         Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
-      partitions: () => this.#confirmed(Promise.resolve(this.#options.peers.view.partitions)),
-      template: () => this.#confirmed(Promise.resolve(templates?.read())),
+      partitions: () => this.#confirmAfter(Promise.resolve(this.#options.peers.view.partitions)),
+      template: () => this.#confirmAfter(Promise.resolve(templates?.read())),
       openConsole: async () => this.openConsole?.(),
-      buckets: () => this.#confirmed(Promise.resolve(summaries())),
-      bucket: (name) => this.#confirmed(Promise.resolve(store.buckets.get(name))),
+      buckets: () => this.#confirmAfter(Promise.resolve(summaries())),
+      bucket: (name) => this.#confirmAfter(Promise.resolve(store.buckets.get(name))),
       control: (request) => this.#answerLocally(() => control(request)),
       usage: () => Promise.resolve(ownUsage(store.ownerQuotas)),
     };

@@ -2,6 +2,7 @@
  * Reads the stores of other partitions without their leaders. The members come from etcd, and the keys from the
  * cluster's master key.
  */
+import { NO_DISK } from '../../../base/data/ids.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import type { Location } from '../../../base/data/location.js';
@@ -54,7 +55,7 @@ export class LenderStores implements OtherStores {
     for (const { disk } of location.shards) {
       const member = membership.members.find(({ number }) => number === disk);
       // Either the location or the list of members is outdated.
-      if (disk !== 0 && member === undefined) return undefined;
+      if (disk !== NO_DISK && member === undefined) return undefined;
       stores.push(member?.state === 'failed' ? undefined : member?.directory);
     }
     return {

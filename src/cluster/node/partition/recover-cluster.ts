@@ -210,7 +210,7 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
 
   const known = await findDefinition(folders, name);
   const encryption = known?.encryption ?? first.definition.encryption;
-  const lists = first.superblocks.flatMap(({ keySlots }) => keySlots ?? []);
+  const lists = first.superblocks.map(({ keySlots }) => keySlots).filter((list) => list !== undefined);
   const clusterKeys = await options.unlock({ ...first.definition, encryption }, lists);
 
   const plans: PartitionPlan[] = [];

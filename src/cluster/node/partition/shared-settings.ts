@@ -87,7 +87,7 @@ function receiverList({ settings }: Registry, keys: PoolKeys | undefined): Recei
   return decodeRecord(receiverListSchema, { ...stored, value });
 }
 
-/** @param keys those of partition 0, if the cluster is encrypted @throws OperatingError EBADMSG */
+/** @param keys the master keys of partition 0, if the cluster is encrypted @throws OperatingError EBADMSG */
 export function sharedReceivers(registry: Registry, keys: PoolKeys | undefined): Receiver[] {
   return receiverList(registry, keys).receivers.map((receiver) => ({ ...receiver, shared: true }));
 }

@@ -42,7 +42,7 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
     const found = await readSuperblock(directory);
     const { current } = await readLineage(directory, { poolId: found.membership.poolId, voter: found.diskNumber });
     const names = await directory.list(SEGMENT_DIRECTORY);
-    const segments = names.flatMap((name) => parseSegmentName(name) ?? []);
+    const segments = names.map((name) => parseSegmentName(name)).filter((each) => each !== undefined);
     return {
       superblock: found,
       epochs: [found.membership.epoch, current?.record.followed?.epoch ?? 0, ...segments.map(segmentEpoch)],
@@ -117,7 +117,8 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
     superblocks: stores.map(({ superblock }) => superblock),
     runs: [...runs.values()],
     reached: stores
-      .flatMap(({ mark }) => mark ?? [])
+      .map(({ mark }) => mark)
+      .filter((each) => each !== undefined)
       .sort(compareStored)
       .at(-1),
     epoch: Math.max(...stores.map(({ epoch }) => epoch)),

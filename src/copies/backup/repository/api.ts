@@ -116,8 +116,8 @@ export interface CheckOptions {
   /** Further packs that must be read. */
   readonly suspects?: readonly string[] | undefined;
   /**
-   * Makes this the check of a run. It continues to read packs back, up to this share of all. At 1 it completes that,
-   * and the next check begins again.
+   * Makes this the routine check of a run. It continues to read packs back, up to this share of all. At 1 it completes
+   * that, and the next check begins again.
    */
   readonly share?: number | undefined;
   /**
@@ -195,7 +195,7 @@ export interface Repository {
   expire(points: readonly Expiring[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
   /** Also repairs what it can. */
   check(options?: CheckOptions): Promise<Checked>;
-  /** Returns those of the last `check`, brought up to date with any `expire` since. */
+  /** Returns the findings of the last `check`, brought up to date with any `expire` since. */
   findings(): Promise<Findings | undefined>;
   /** Examines what in the bucket's settings could destroy the backup, or make it unreadable. */
   risks(): Promise<readonly Risk[]>;

@@ -1,11 +1,21 @@
 /**
- * Finds out which points restore, and repairs what it can. A full check reads all that the points need. The check of a
- * run examines the new packs, compares the listing of the others with its inventory, and reads a share of them. It
- * reads the older trees only if one of these gives it a reason.
+ * Finds out which points restore, and repairs what it can. There are two kinds of check:
+ *
+ * - A full check, which the operator requests, reads everything that the points need.
+ * - A routine check is part of a backup run, and has `options.share`. It examines the new packs, compares the listing
+ *   of the older packs with the last inventory, and reads a share of them back. It walks the older trees only if the
+ *   listing has changed, a pack is damaged, or the last check has left something to repair.
  */
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { plural } from '../../../base/plural.js';
-import { INSPECTIONS_MAX, NAMED_POINTS_MAX, PROBLEMS_MAX, REQUESTS_MAX, SUSPECTS_MAX } from '../limits.js';
+import {
+  INSPECTIONS_MAX,
+  METADATA_COPIES,
+  NAMED_POINTS_MAX,
+  PROBLEMS_MAX,
+  REQUESTS_MAX,
+  SUSPECTS_MAX,
+} from '../limits.js';
 import type { Checked, CheckOptions, DamagedPoint, Findings, RepositoryHeader } from './api.js';
 import { DamagedPoints } from './damaged-points.js';
 import { headerProblems, repairHeader } from './header.js';
@@ -40,7 +50,10 @@ const NOTHING_KNOWN: Findings = {
   isSettled: true,
 };
 
-/** The packs that must be read completely, because their indexes do not show their damage. Past the limit, all must. */
+/**
+ * The packs that must be read completely, because their indexes do not show their damage. Once the set is full, it
+ * cannot record further suspects, so every pack counts as one.
+ */
 class Suspects {
   readonly ids: Set<PackId>;
 
@@ -57,13 +70,14 @@ class Suspects {
   }
 }
 
-/** The repository's caches must be empty. */
+/** The repository's caches must be empty, since a cached copy would hide the damage of a stored object. */
 export class Check {
-  readonly #known: Findings;
-  readonly #found: { -readonly [Field in keyof Findings]: Findings[Field] };
+  readonly #previousFindings: Findings;
+  readonly #newFindings: { -readonly [Field in keyof Findings]: Findings[Field] };
   readonly #problems = new Set<string>();
   readonly #suspects: Suspects;
-  readonly #leftSuspects = new Suspects();
+  /** The packs that the next check must read again. */
+  readonly #remainingSuspects = new Suspects();
   readonly #damage: DamagedPoints;
   #inventory = new Inventory(0);
   /** The packs up to this run are listed as they were when they were last examined. */
@@ -80,60 +94,63 @@ export class Check {
     private readonly options: CheckOptions,
   ) {
     const { known = NOTHING_KNOWN, suspects = [] } = options;
-    this.#known =
+    this.#previousFindings =
       suspects.length === 0 ? known : { ...known, suspects: [...known.suspects, ...suspects], isSettled: false };
-    this.#found = { ...this.#known, isSettled: true };
-    this.#suspects = new Suspects(this.#known.suspects);
+    this.#newFindings = { ...this.#previousFindings, isSettled: true };
+    this.#suspects = new Suspects(this.#previousFindings.suspects);
     this.#damage = new DamagedPoints(store);
   }
 
-  /** Returns what the next check needs. It allows for what this process has expired since. */
+  /** Returns what the next check needs, without the points that this process has expired since `run`. */
   async findings(): Promise<Findings> {
     const state = await this.store.log.load();
     const existing = new Set([...expectedPoints(state), ...state.points.keys()]);
     const { run, digest } = this.#inventory;
-    const damaged = this.#found.damaged.filter((number) => existing.has(number));
-    return { ...this.#found, run, digest, damaged, suspects: [...this.#leftSuspects.ids] };
+    const damaged = this.#newFindings.damaged.filter((number) => existing.has(number));
+    return { ...this.#newFindings, run, digest, damaged, suspects: [...this.#remainingSuspects.ids] };
   }
 
   async run(): Promise<Checked> {
     const { objects, log } = this.store;
-    const { share, onlyFrom = 0, sources } = this.options;
+    const { onlyFrom = 0, sources } = this.options;
     const before = objects.traffic.fetchedBytes;
-    const known = this.#known;
+    const known = this.#previousFindings;
     const state = await log.load();
     const allNumbers = new Set([...expectedPoints(state), ...state.points.keys()]);
     const numbers = [...allNumbers].filter((each) => each >= onlyFrom).sort((a, b) => a - b);
     await this.#repairRecords(state);
 
-    const isAsKnown = await this.#takeInventory([...state.points.keys()].at(-1) ?? 0);
-    if (share === undefined) {
+    const newestRun = [...state.points.keys()].at(-1) ?? 0;
+    const areOldPacksUnchanged = await this.#takeInventory(newestRun);
+    if (this.#isFull) {
       for (const number of numbers) this.#totalBytes += NODE_BYTES * (state.points.get(number)?.tree.nodes ?? 0);
     }
 
-    const skipsKnownPacks = isAsKnown && known.isSettled && !known.damaged.some((number) => sources?.has(number));
+    const canResendDamaged = known.damaged.some((number) => sources?.has(number));
+    const skipsKnownPacks = areOldPacksUnchanged && known.isSettled && !canResendDamaged;
     await this.#survey(state, numbers, skipsKnownPacks ? known.run : 0);
     // What this check has not looked at stays as it was found.
-    if (skipsKnownPacks || onlyFrom > 0) {
-      for (const id of known.suspects) this.#leftSuspects.add(id);
+    if (skipsKnownPacks || this.#omitsOldPoints) {
+      for (const id of known.suspects) this.#remainingSuspects.add(id);
     }
-    if (onlyFrom > 0) this.#found.isSettled &&= known.isSettled;
+    if (this.#omitsOldPoints) this.#newFindings.isSettled &&= known.isSettled;
 
     const damagedPoints = await this.#findDamagedPoints(state, numbers, skipsKnownPacks ? known.damaged : []);
     // The sweep of another writer looks like damage.
     if (damagedPoints.length > 0) await log.assertLast(state.last);
-    this.#found.damaged = [
+    this.#newFindings.damaged = [
       ...known.damaged.filter((number) => number < onlyFrom),
       ...damagedPoints.map(({ number }) => number),
     ];
 
     const refused = damagedPoints.length === 0 ? [] : [...objects.unreadable.keys()];
     for (const key of refused) this.#report(objects.damage(key, '').message);
-    this.#advance(Infinity);
+    this.#advance(this.#totalBytes);
     return {
       points: numbers.length,
       damagedPoints,
       problems: [...this.#problems],
+      // An object that the store has refused to serve may still be intact.
       mayReturn: refused.length > 0,
       repaired: this.#repaired,
       unrepaired: this.#unrepaired,
@@ -151,7 +168,7 @@ export class Check {
   }
 
   /** Reports damage, and throws any other failure. */
-  readonly #note = (thrown: unknown): undefined => {
+  readonly #reportDamage = (thrown: unknown): undefined => {
     const error = this.store.failureOf(thrown);
     if (error.code !== 'EBADMSG') throw error;
     this.#report(error.message);
@@ -183,46 +200,45 @@ export class Check {
   }
 
   /**
-   * Takes the inventory. The check of a run also reads its share, and returns true if the older packs show nothing new.
+   * Lists all packs and takes their inventory. A routine check also reads back the packs that are due, and returns true
+   * if they are intact and the listing of the older packs has not changed. A full check returns false.
    */
   async #takeInventory(newestRun: number): Promise<boolean> {
     const { objects, packs } = this.store;
-    const { share, onlyFrom = 0 } = this.options;
-    const known = this.#known;
-    const found = this.#found;
-    const old = new Inventory(known.run);
-    const present = new Inventory(newestRun);
-    let dueBytes = 0;
-    if (share !== undefined) dueBytes = share >= 1 ? Infinity : share * known.bytes;
+    const known = this.#previousFindings;
+    const found = this.#newFindings;
+    const oldPacks = new Inventory(known.run);
+    const allPacks = new Inventory(newestRun);
+    const shareEndBytes = this.#shareEndBytes();
 
     let isClean = true;
     let modifiedMs = 0;
     found.bytes = 0;
-    this.#totalBytes = Math.min(dueBytes, known.bytes);
+    this.#totalBytes = Math.min(shareEndBytes, known.bytes);
     for await (const page of listPacks(objects)) {
       const due: ListedPack[] = [];
       for (const pack of page) {
         const { id, generations } = pack;
-        const writtenMs = runOf(id) > newestRun ? 0 : Math.max(...generations.map((object) => object.modifiedMs ?? 0));
+        const writtenMs = runOf(id) > newestRun ? 0 : lastWrittenMs(pack);
         for (const object of generations) {
-          for (const inventory of [old, present]) inventory.count(object, 1);
+          oldPacks.count(object, 1);
+          allPacks.count(object, 1);
         }
         modifiedMs = Math.max(modifiedMs, writtenMs);
         found.bytes += bytesOf(pack);
-        if (id <= known.cursor) this.#totalBytes = Math.max(0, this.#totalBytes - bytesOf(pack));
-        else if (found.bytes <= dueBytes) found.cursor = id;
 
-        const isInShare = id > known.cursor && id === found.cursor;
+        const isInShare = this.#extendShare(pack, shareEndBytes);
         // No pack is ever overwritten, so a later time is a reason to read one.
         const wasModified = runOf(id) <= known.run && writtenMs > known.modifiedMs;
         if (isInShare || wasModified) due.push(pack);
       }
 
-      if (share === undefined) {
+      if (this.#isFull) {
+        // The survey reads every suspect that a point needs.
         for (const { id } of due) this.#suspects.add(id);
       } else {
         await inParallel(due, INSPECTIONS_MAX, async (pack) => {
-          for (const object of pack.generations.slice(-2)) {
+          for (const object of pack.generations.slice(-METADATA_COPIES)) {
             const { isIntact } = await packs.inspect(object);
             if (isIntact) continue;
             this.#suspects.add(pack.id);
@@ -233,23 +249,58 @@ export class Check {
       }
     }
 
-    if (share === undefined) this.#totalBytes = found.bytes;
-    else if (old.digest === known.digest && known.isSettled) this.#unchangedRun = known.run;
-    if (onlyFrom === 0) found.modifiedMs = modifiedMs;
-    if (dueBytes === Infinity || (this.#readsAll && onlyFrom === 0)) found.cursor = '';
-    this.#inventory = onlyFrom === 0 ? present : new Inventory(known.run, known.digest);
+    if (this.#isFull) this.#totalBytes = found.bytes;
+    else if (oldPacks.digest === known.digest && known.isSettled) this.#unchangedRun = known.run;
+
+    const readsToEnd = shareEndBytes === Infinity || (this.#readsAll && !this.#omitsOldPoints);
+    if (readsToEnd) found.cursor = '';
+
+    if (this.#omitsOldPoints) {
+      // The next check must still notice what has changed in the packs of the omitted points.
+      this.#inventory = new Inventory(known.run, known.digest);
+    } else {
+      this.#inventory = allPacks;
+      found.modifiedMs = modifiedMs;
+    }
     objects.onChange = this.#inventory.count;
     return isClean && this.#unchangedRun > 0;
   }
 
+  /** Returns how far into the listing of the packs a routine check reads back. */
+  #shareEndBytes(): number {
+    const { share = 0 } = this.options;
+    return share >= 1 ? Infinity : share * this.#previousFindings.bytes;
+  }
+
+  /**
+   * Moves the cursor to the pack that was just listed, and returns true, if the pack belongs to this check's share.
+   * Earlier checks have read the packs up to the previous cursor, so the progress does not count them.
+   */
+  #extendShare(pack: ListedPack, shareEndBytes: number): boolean {
+    if (pack.id <= this.#previousFindings.cursor) {
+      this.#totalBytes = Math.max(0, this.#totalBytes - bytesOf(pack));
+      return false;
+    }
+    if (this.#newFindings.bytes <= shareEndBytes) this.#newFindings.cursor = pack.id;
+    return pack.id === this.#newFindings.cursor;
+  }
+
+  get #isFull(): boolean {
+    return this.options.share === undefined;
+  }
+
+  get #omitsOldPoints(): boolean {
+    return (this.options.onlyFrom ?? 0) > 0;
+  }
+
   get #readsAll(): boolean {
-    return this.options.share === undefined && this.options.readsData !== false;
+    return this.#isFull && this.options.readsData !== false;
   }
 
   /** Examines and repairs the packs that the points need, of the runs after `afterRun`. */
   async #survey({ points, head, damaged }: LogState, numbers: readonly number[], afterRun: number): Promise<void> {
     const { store, options } = this;
-    const roots = numbers.flatMap((number) => points.get(number)?.tree.root ?? []);
+    const roots = numbers.map((number) => points.get(number)?.tree.root).filter((root) => root !== undefined);
     const sources = [...(options.sources ?? [])].map(([number, read]) => ({
       root: points.get(number)?.tree.root ?? '',
       read,
@@ -262,7 +313,7 @@ export class Check {
     const onFailure = (thrown: unknown): undefined => {
       mayDelete = false;
       this.#hasGaps = true;
-      this.#note(thrown);
+      this.#reportDamage(thrown);
     };
     for await (const marks of Marks.passes(store, roots, { onFailure, afterRun })) {
       const unsound = new Set(marks.packs.keys());
@@ -288,13 +339,16 @@ export class Check {
     if (generations.length < copies) return false;
     if (!reads && runOf(id) <= this.#unchangedRun) return true;
     for (const object of generations.slice(-copies)) {
-      const pack = await (reads
-        ? packs.inspect(object).then((found) => (found.isIntact ? found.pack : undefined))
-        : packs.tryToOpen(object));
+      const pack = reads ? await this.#readIfIntact(object) : await packs.tryToOpen(object);
       if (pack === undefined || object.isArchived === true) return false;
       if (!hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) return false;
     }
     return true;
+  }
+
+  async #readIfIntact(object: ListedPack['generations'][number]) {
+    const inspection = await this.store.packs.inspect(object);
+    return inspection.isIntact ? inspection.pack : undefined;
   }
 
   readonly #afterRepair = (id: PackId, { lacking, isRewritten, failure }: Repaired): void => {
@@ -302,8 +356,8 @@ export class Check {
     if (isRewritten) this.#repaired++;
     if (failure !== undefined) this.#reportUnrepaired(`${what} needs a repair, which has failed: ${failure}`);
     if (failure === undefined && lacking.length === 0) return;
-    this.#leftSuspects.add(id);
-    if (failure !== undefined || this.options.sources === undefined) this.#found.isSettled = false;
+    this.#remainingSuspects.add(id);
+    if (failure !== undefined || this.options.sources === undefined) this.#newFindings.isSettled = false;
     if (lacking.length === 0) return;
     this.#hasGaps = true;
     this.#damage.add(id, lacking);
@@ -316,7 +370,7 @@ export class Check {
     numbers: readonly number[],
     known: readonly number[],
   ): Promise<DamagedPoint[]> {
-    const { share, sources } = this.options;
+    const { sources } = this.options;
     const damaged: DamagedPoint[] = [];
     for (const number of numbers.toReversed()) {
       const tree = state.points.get(number)?.tree;
@@ -327,18 +381,25 @@ export class Check {
 
       const isDamaged =
         tree === undefined || known.includes(number) || (this.#hasGaps && (await this.#damage.isDamaged(tree.root)));
-      const isOnRequest = share === undefined;
-      const namesFiles = isOnRequest
+      const namesFiles = this.#isFull
         ? damaged.length < NAMED_POINTS_MAX
         : damaged.length === 0 && sources?.has(number) === true;
-      const walks = tree !== undefined && (isDamaged ? namesFiles : isOnRequest);
-      const missing = walks
-        ? await this.#damage.filesOf(tree, () => this.#advance(NODE_BYTES)).catch(this.#note)
-        : undefined;
-      if (isDamaged || (walks && missing?.count !== 0)) damaged.unshift({ number, missing });
+      // The walk of a damaged point names its lost files. A full check also walks the points that seem intact.
+      const walksTree = isDamaged ? namesFiles : this.#isFull;
+      if (tree === undefined || !walksTree) {
+        if (isDamaged) damaged.unshift({ number, missing: undefined });
+        continue;
+      }
+
+      const missing = await this.#damage.filesOf(tree, () => this.#advance(NODE_BYTES)).catch(this.#reportDamage);
+      const hasAllFiles = missing?.count === 0;
+      if (isDamaged || !hasAllFiles) damaged.unshift({ number, missing });
     }
     return damaged;
   }
 }
+
+const lastWrittenMs = ({ generations }: ListedPack): number =>
+  Math.max(...generations.map((object) => object.modifiedMs ?? 0));
 
 const bytesOf = ({ generations }: ListedPack): number => generations.at(-1)?.bytes ?? 0;

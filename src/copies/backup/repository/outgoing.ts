@@ -129,7 +129,8 @@ class StoreOutgoing implements Outgoing {
     let window: Step[] = [];
     let bytes = 0;
     for await (const steps of walk.steps()) {
-      for (const step of mayShare ? steps.flatMap(shared) : steps) {
+      const outgoingSteps = mayShare ? steps.flatMap(shared) : steps;
+      for (const step of outgoingSteps) {
         for (const part of lackingParts(step, resumption)) {
           window.push(part);
           bytes += bytesOf(part);

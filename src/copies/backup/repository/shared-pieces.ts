@@ -45,13 +45,13 @@ export class SharedPieces {
       piece = own.pieces[rank(own.ends, at)];
     } else {
       const root = inBase === undefined ? await this.merged() : this.baseRoot;
-      piece = await this.#stored(root, node, at);
+      piece = await this.#storedPiece(root, node, at);
     }
     if (piece === undefined || piece.offset > at) return undefined;
     return { ...slicePiece(piece, at, from + bytes), offset: start };
   }
 
-  async #stored(root: NodeRef, node: NodeId, at: number): Promise<Piece | undefined> {
+  async #storedPiece(root: NodeRef, node: NodeId, at: number): Promise<Piece | undefined> {
     const { value: row } = await this.trees.rows(root, pieceKey(node, at + 1), rowKey(node, ROW.content + 1)).next();
     return row ? decodePiece(...row) : undefined;
   }

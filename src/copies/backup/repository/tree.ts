@@ -111,7 +111,8 @@ export class Trees {
   async page(root: NodeRef, from: string, to: string, skipsDamage = false): Promise<Page> {
     let next: string | undefined;
     for (let ref = root, height = -1; ;) {
-      const node = this.#nodes.get(ref) ?? (await (skipsDamage ? this.readableNode(ref) : this.node(ref)));
+      let node = this.#nodes.get(ref);
+      node ??= skipsDamage ? await this.readableNode(ref) : await this.node(ref);
       if (node === undefined) return { keys: [], values: [], next, isDamaged: true };
       if (height >= 0 && node.height !== height) throw new DecodeError('invalid height in a tree');
       if (node.height === 0) {

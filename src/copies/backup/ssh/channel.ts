@@ -54,12 +54,15 @@ export class Channel<In extends object, Out extends object> {
   }
 
   send(message: Out): Promise<void> {
-    return this.output.write(this.#frame(MESSAGE, [Buffer.from(JSON.stringify(message))]));
+    const payload = Buffer.from(JSON.stringify(message));
+    return this.output.write(this.#frame(MESSAGE, [payload]));
   }
 
   /** Sends a message unless the other end has enough to read. */
   offer(message: Out): void {
-    if (!this.output.isFull) this.output.push(this.#frame(MESSAGE, [Buffer.from(JSON.stringify(message))]));
+    if (this.output.isFull) return;
+    const payload = Buffer.from(JSON.stringify(message));
+    this.output.push(this.#frame(MESSAGE, [payload]));
   }
 
   sendData(pieces: readonly Buffer[]): Promise<void> {

@@ -118,7 +118,7 @@ export class Session {
     return found && { ...found, data: Buffer.from(found.data, 'base64') };
   }
 
-  /** Has the other machine read a state. */
+  /** Asks the other machine to read a state. */
   check(state: Uuid, since?: protocol.CheckedState): Promise<protocol.StateChecked> {
     return this.#ask({ kind: 'check', state, since }, protocol.checkedSchema);
   }

@@ -126,7 +126,7 @@ export class StreamReader {
 
     const { kind, records } = await this.#frame();
     const header = v.safeParse(v.pipe(text, v.parseJson(), headerSchema), records.toString());
-    if (kind !== 'header' || !header.success) throw this.#altered('its header is invalid');
+    if (kind !== 'header' || !header.success) throw this.#damageError('its header is invalid');
     return header.output;
   }
 
@@ -141,7 +141,7 @@ export class StreamReader {
       }
       accountsBytes += frame.records.length + KiB;
       if (frame.kind !== 'accounts' || accountsBytes > ACCOUNTS_BYTES_MAX) {
-        throw this.#altered(`frame ${this.#number - 1} is out of place`);
+        throw this.#damageError(`frame ${this.#number - 1} is out of place`);
       }
       accounts.push(Buffer.from(frame.records));
     }
@@ -171,7 +171,7 @@ export class StreamReader {
       content.end();
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
-      throw this.#altered(`frame ${this.#number - 1} cannot be read: ${error.message}`);
+      throw this.#damageError(`frame ${this.#number - 1} cannot be read: ${error.message}`);
     }
     return changes;
   }
@@ -184,23 +184,23 @@ export class StreamReader {
     const recordsBytes = prefix.readUInt32LE(9);
     const dataBytes = prefix.readUInt32LE(13);
     if (kind === undefined || Math.max(recordsBytes, dataBytes) > SECTION_BYTES_MAX) {
-      throw this.#altered(`no frame begins at byte ${start}`);
+      throw this.#damageError(`no frame begins at byte ${start}`);
     }
     if (number !== BigInt(this.#number)) {
-      throw this.#altered(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
+      throw this.#damageError(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
     }
 
     const records = await this.#take(recordsBytes);
     const data = await this.#take(dataBytes);
     this.#digest = checksum(this.#digest, prefix, records, data);
     if (!this.#digest.equals(await this.#take(CHECKSUM_BYTES))) {
-      throw this.#altered(`the checksum of frame ${number}, at byte ${start}, does not match`);
+      throw this.#damageError(`the checksum of frame ${number}, at byte ${start}, does not match`);
     }
     this.#number++;
     return { kind, records, data };
   }
 
-  #altered(why: string): OperatingError {
+  #damageError(why: string): OperatingError {
     return new OperatingError('EBADMSG', `the stream is damaged or was altered: ${why}`);
   }
 

@@ -36,7 +36,7 @@ export class BytePipe {
     return () => void this.#listeners.delete(listener);
   }
 
-  #changed(): void {
+  #notifyListeners(): void {
     for (const listener of [...this.#listeners]) listener();
   }
 
@@ -56,7 +56,7 @@ export class BytePipe {
       this.#pieces.push(piece);
       this.#bytes += piece.length;
     }
-    this.#changed();
+    this.#notifyListeners();
   }
 
   /** Adds the pieces, and waits for room. @throws the pipe's failure */
@@ -72,7 +72,7 @@ export class BytePipe {
       this.#hasEnded = true;
       this.#failure = failure;
     }
-    this.#changed();
+    this.#notifyListeners();
   }
 
   /** Drops what is left. */
@@ -81,7 +81,7 @@ export class BytePipe {
     this.#bytes = 0;
     this.#hasEnded = true;
     this.#failure = this.#failure ?? failure;
-    this.#changed();
+    this.#notifyListeners();
   }
 
   /** Removes and returns what is there, up to a size. */
@@ -95,7 +95,7 @@ export class BytePipe {
       left -= part.length;
       this.#bytes -= part.length;
     }
-    if (taken.length > 0) this.#changed();
+    if (taken.length > 0) this.#notifyListeners();
     return taken;
   }
 

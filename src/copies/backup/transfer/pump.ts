@@ -99,7 +99,8 @@ export function throttleTo(bytesPerSecond: number, clock: Clock, signal: AbortSi
   let freeMs = clock.monotonicMs();
   return async (bytes) => {
     freeMs = Math.max(freeMs, clock.monotonicMs() - BURST_MS) + (bytes * 1000) / bytesPerSecond;
-    for (const dueMs = freeMs; !signal.aborted && clock.monotonicMs() < dueMs;) {
+    const dueMs = freeMs;
+    while (!signal.aborted && clock.monotonicMs() < dueMs) {
       await clock.sleep(Math.min(BURST_MS, dueMs - clock.monotonicMs()));
     }
     signal.throwIfAborted();

@@ -48,8 +48,8 @@ export interface Call {
   /** Reads a body of JSON without NUL characters. @throws OperatingError EINVAL, E2BIG */
   json<Schema extends v.GenericSchema>(schema: Schema): Promise<v.InferOutput<Schema>>;
   /**
-   * Has the request recorded in the audit log, with its outcome, before it is answered. The details must hold no
-   * secret.
+   * Marks the request to be recorded in the audit log, with its outcome, before it is answered. The details must hold
+   * no secret.
    */
   audit(operation: string, details: Readonly<Record<string, unknown>>): void;
 }

@@ -34,7 +34,10 @@ export interface ConsoleBackend {
    * @throws OperatingError
    */
   control(message: unknown, connection: AbortSignal, actor: Actor, partition: number): Promise<unknown>;
-  /** Has another partition of a cluster run the operator's request, with only these headers. @throws OperatingError */
+  /**
+   * Asks another partition of a cluster to run the operator's request, with only these headers.
+   * @throws OperatingError
+   */
   readonly delegate?:
     | ((partition: number, request: SiteRequest, headers: ReadonlyMap<string, string>) => Promise<S3Response>)
     | undefined;
@@ -44,7 +47,7 @@ export interface ConsoleBackend {
     wanted: { readonly bucket: string; readonly key: string; readonly seconds: number },
   ): Promise<unknown>;
   /**
-   * Has another partition of a cluster run a user's S3 request. Returns undefined if the request is this one's.
+   * Asks another partition of a cluster to run a user's S3 request. Returns undefined if the request is this one's.
    * @throws S3Error
    */
   readonly forward?:

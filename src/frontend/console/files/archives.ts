@@ -104,7 +104,8 @@ export class Archives {
     const folders: Pick<Member, 'path' | 'name'>[] = [{ path: top, name: '' }];
     let pathsBytes = 0;
     for (const folder of folders) {
-      for (let after: string | undefined = ''; after !== undefined; await this.clock.yield()) {
+      let after: string | undefined = '';
+      while (after !== undefined) {
         const page = await this.paths.list(folder.path, { prefix: '', after, limit: STEP_ENTRIES }, snapshot);
         for (const { type, details, ...entry } of page.entries) {
           if (type !== S_IFDIR && type !== S_IFREG && type !== S_IFLNK) continue;
@@ -126,6 +127,7 @@ export class Archives {
           if (type === S_IFDIR) folders.push({ path, name: `${name}/` });
         }
         after = page.next;
+        await this.clock.yield();
       }
     }
     return [...members.values()];

@@ -56,7 +56,7 @@ export class Uploads {
         hint: 'Try again when some have ended.',
       });
     }
-    const draft = await this.#counted(this.paths.draft(request.path, request.bytes, request.overwrite));
+    const draft = await this.#trackAsBusy(this.paths.draft(request.path, request.bytes, request.overwrite));
     // An empty draft holds nothing that would have to be freed.
     if (this.#closed) refuse('ECANCELED', 'the console is stopping');
     const upload = {
@@ -71,7 +71,7 @@ export class Uploads {
     return upload.id;
   }
 
-  async #counted<T>(work: Promise<T>): Promise<T> {
+  async #trackAsBusy<T>(work: Promise<T>): Promise<T> {
     this.#busy.add(work);
     try {
       return await work;
@@ -100,7 +100,7 @@ export class Uploads {
       const start = end;
       end += piece.length;
       if (end > bytes) refuse('EINVAL', `the part ends after the ${bytes} bytes that were announced`);
-      await this.#locked(upload, async () => {
+      await this.#withLock(upload, async () => {
         if (start > draft.size) {
           refuse('EINVAL', `the part leaves a gap after the ${draft.size} bytes that have arrived`);
         }
@@ -119,7 +119,7 @@ export class Uploads {
     if (draft.size < bytes) refuse('EINVAL', `only ${draft.size} of ${bytes} bytes have arrived`);
     let dropped: Promise<void> | undefined;
     try {
-      await this.#locked(upload, () => {
+      await this.#withLock(upload, () => {
         dropped = this.#drop(upload);
         return this.paths.put(path, draft, overwrite);
       });
@@ -132,7 +132,7 @@ export class Uploads {
     return this.#drop(upload);
   }
 
-  #locked(upload: Upload, action: () => Promise<void>): Promise<void> {
+  #withLock(upload: Upload, action: () => Promise<void>): Promise<void> {
     return upload.lock.enqueue(() => (this.#all.has(upload.id) ? action() : Promise.reject(unknownUpload())));
   }
 
@@ -141,7 +141,7 @@ export class Uploads {
     const wasOpen = this.#all.delete(upload.id);
     if (!wasOpen) return;
     upload.cancelExpiry?.();
-    await this.#counted(upload.lock.enqueue(() => upload.draft.close()));
+    await this.#trackAsBusy(upload.lock.enqueue(() => upload.draft.close()));
   }
 
   async close(): Promise<void> {

@@ -122,7 +122,7 @@ export class OutdatedCaches {
       records.clear(PREPARED);
       records.add(PREPARED, outdated);
     };
-    changes.onOutdated = (outdated) => this.#committed(outdated);
+    changes.onOutdated = (outdated) => this.#afterCommit(outdated);
     // The names may be up to date and in use, and no reply of the earlier daemon is still under way.
     for (const area of [0, 1, PREPARED] as const) this.#filling.add(records.read(area), true);
     if (this.#filling.isEmpty) return;
@@ -168,7 +168,7 @@ export class OutdatedCaches {
   }
 
   /** Resolves when the kernel has dropped these items and all earlier ones. */
-  #committed(outdated: Outdated): Promise<void> {
+  #afterCommit(outdated: Outdated): Promise<void> {
     const { records } = this.#options;
     const round = this.#filling;
     records.add(round.area, outdated);

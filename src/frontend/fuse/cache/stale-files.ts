@@ -116,7 +116,7 @@ export function wrongSizeError(): OperatingError {
 
 /**
  * Returns the write for which the kernel reads a page, or undefined if a program reads it.
- * @param flags those of the descriptor, as for open(2)
+ * @param flags the flags of the descriptor, as for open(2)
  */
 export async function writeBehindRead(flags: number, thread: number): Promise<WriteCall | undefined> {
   if (!opensForWrite(flags)) return undefined;

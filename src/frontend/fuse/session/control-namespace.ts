@@ -51,7 +51,7 @@ export class ControlNamespace implements Namespace {
    * is still valid.
    * @throws OperatingError EPERM, EROFS
    */
-  #guarded<T>(parent: Ino, name: string, caller: Caller, change: () => Awaitable<T>): Awaitable<T> {
+  #guardChange<T>(parent: Ino, name: string, caller: Caller, change: () => Awaitable<T>): Awaitable<T> {
     return isControlInode(parent) || isControlName(parent, name) ? this.#ifTaken(parent, caller, change) : change();
   }
 
@@ -109,23 +109,23 @@ export class ControlNamespace implements Namespace {
 
   symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes> {
     const copy = isControlName(parent, name) ? Buffer.from(target) : target;
-    return this.#guarded(parent, name, caller, () => this.#below.symlink(parent, name, copy, caller));
+    return this.#guardChange(parent, name, caller, () => this.#below.symlink(parent, name, copy, caller));
   }
 
   mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes> {
-    return this.#guarded(parent, name, caller, () => this.#below.mknod(parent, name, mode, rdev, caller));
+    return this.#guardChange(parent, name, caller, () => this.#below.mknod(parent, name, mode, rdev, caller));
   }
 
   mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {
-    return this.#guarded(parent, name, caller, () => this.#below.mkdir(parent, name, mode, caller));
+    return this.#guardChange(parent, name, caller, () => this.#below.mkdir(parent, name, mode, caller));
   }
 
   unlink(parent: Ino, name: string, caller: Caller): Awaitable<void> {
-    return this.#guarded(parent, name, caller, () => this.#below.unlink(parent, name, caller));
+    return this.#guardChange(parent, name, caller, () => this.#below.unlink(parent, name, caller));
   }
 
   rmdir(parent: Ino, name: string, caller: Caller): Awaitable<void> {
-    return this.#guarded(parent, name, caller, () => this.#below.rmdir(parent, name, caller));
+    return this.#guardChange(parent, name, caller, () => this.#below.rmdir(parent, name, caller));
   }
 
   rename(
@@ -136,8 +136,8 @@ export class ControlNamespace implements Namespace {
     flags: RenameFlags,
     caller: Caller,
   ): Awaitable<readonly Ino[]> {
-    return this.#guarded(parent, name, caller, () =>
-      this.#guarded(newParent, newName, caller, () =>
+    return this.#guardChange(parent, name, caller, () =>
+      this.#guardChange(newParent, newName, caller, () =>
         this.#below.rename(parent, name, newParent, newName, flags, caller),
       ),
     );
@@ -145,7 +145,7 @@ export class ControlNamespace implements Namespace {
 
   link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes> {
     if (isControlInode(ino)) refuseChange(ino);
-    return this.#guarded(newParent, newName, caller, () => this.#below.link(ino, newParent, newName, caller));
+    return this.#guardChange(newParent, newName, caller, () => this.#below.link(ino, newParent, newName, caller));
   }
 
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
@@ -160,7 +160,7 @@ export class ControlNamespace implements Namespace {
     flags: number,
     caller: Caller,
   ): Awaitable<{ attributes: Attributes; handle: Handle }> {
-    return this.#guarded(parent, name, caller, () => this.#below.create(parent, name, mode, flags, caller));
+    return this.#guardChange(parent, name, caller, () => this.#below.create(parent, name, mode, flags, caller));
   }
 
   async createUnnamed(

@@ -93,7 +93,8 @@ export class MountState {
     words[0] = WRITTEN_VERSION;
     // This table needs no overflow count: a file's own row shows whether all of its ranges are recorded.
     this.written = new SlotTable(words.subarray(COLUMNS), !this.#knowsWritten);
-    for (const place of isNew ? [] : this.#table.places()) {
+    const inheritedPlaces = isNew ? [] : this.#table.places();
+    for (const place of inheritedPlaces) {
       const ino = this.#table.get(place, 1);
       // The content of an open `/.ostraka` file was lost with the process that generated it.
       if (isControlInode(ino)) this.#table.remove(place);
@@ -181,7 +182,8 @@ export class MountState {
   /** Moves one surplus handle into the row that has just become free. */
   #fill(): void {
     for (const [handle, detail] of this.#surplus) {
-      this.#places.set(handle, this.#table.put(MISSING, handle, must(this.#inodes.get(handle), 'it is open'), detail));
+      const ino = must(this.#inodes.get(handle), 'a surplus handle is open');
+      this.#places.set(handle, this.#table.put(MISSING, handle, ino, detail));
       this.#surplus.delete(handle);
       return;
     }

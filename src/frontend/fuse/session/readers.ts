@@ -51,7 +51,7 @@ async function positionOf(thread: number, descriptor: number): Promise<number> {
 
 /**
  * Returns undefined unless the thread is known to be writing.
- * @param flags those of its descriptor, as for open(2)
+ * @param flags the flags of its descriptor, as for open(2)
  */
 export async function writeCallOf(thread: number, flags: number): Promise<WriteCall | undefined> {
   const [call = NaN, descriptor = NaN, , bytes = NaN, offset = NaN] = await callOf(thread);

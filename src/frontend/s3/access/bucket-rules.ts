@@ -39,7 +39,7 @@ export interface BucketRules {
   /** True if requests cannot set an ACL. As in MinIO, an upload that names one succeeds. */
   readonly ignoresAcls: boolean;
   readonly ownership: Ownership | undefined;
-  /** Those of the bucket and those of the server. */
+  /** The Block Public Access settings of both the bucket and the server. */
   readonly blocks: ReadonlySet<PublicBlock>;
 }
 

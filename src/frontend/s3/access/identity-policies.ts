@@ -81,7 +81,8 @@ export class IdentityPolicies {
 
   #collect(holder: User | Role): readonly NamedPolicy[] | Unreadable {
     const names = [...holder.policies];
-    for (const name of 'groups' in holder ? holder.groups : []) {
+    const groupNames = 'groups' in holder ? holder.groups : [];
+    for (const name of groupNames) {
       const group = this.accounts.group(name);
       if (group === undefined) return { unreadable: `the group "${name}"` };
       names.push(...group.policies);

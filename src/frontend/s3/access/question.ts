@@ -81,11 +81,15 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   'aws:useragent': header('user-agent'),
   'aws:referer': header('referer'),
   'aws:username': ({ user }) => user,
-  'aws:userid': ({ principal: who }) =>
-    who === undefined ? 'anonymous' : 'user' in who ? who.user : `${who.role}:${who.session}`,
+  'aws:userid': ({ principal: who }) => {
+    if (who === undefined) return 'anonymous';
+    return 'user' in who ? who.user : `${who.role}:${who.session}`;
+  },
   'aws:principalarn': ({ principal: who }) => who && ('user' in who ? userArn(who.user) : roleArn(who.role)),
-  'aws:principaltype': ({ principal: who }) =>
-    who === undefined ? 'Anonymous' : 'user' in who ? 'User' : 'AssumedRole',
+  'aws:principaltype': ({ principal: who }) => {
+    if (who === undefined) return 'Anonymous';
+    return 'user' in who ? 'User' : 'AssumedRole';
+  },
   'aws:principalaccount': ({ principal }) => (principal === undefined ? 'anonymous' : ACCOUNT),
   'aws:tokenissuetime': ({ sender: { identity } }) => identity?.session && isoTime(identity.session.issuedSeconds),
   'aws:requestedregion': ({ environment }) => environment.region,
@@ -100,8 +104,11 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   's3:versionid': ({ wanted: { version } }) => (version === undefined ? undefined : versionIdText(version)),
   's3:authtype': ({ sender }) => sender.signature?.type,
   's3:signatureversion': ({ sender }) => sender.signature?.version,
-  's3:signatureage': ({ sender: { signature }, environment: { clock } }) =>
-    signature?.seconds === undefined ? undefined : String(Math.max(toMs(clock.now()) - signature.seconds * 1000, 0)),
+  's3:signatureage': ({ sender: { signature }, environment: { clock } }) => {
+    if (signature?.seconds === undefined) return undefined;
+    const ageMs = toMs(clock.now()) - signature.seconds * 1000;
+    return String(Math.max(ageMs, 0));
+  },
   's3:tlsversion': ({ sender }) => sender.client.tlsVersion,
   's3:x-amz-content-sha256': ({ sender }) => sender.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD',
   's3:x-amz-acl': (asked) => asked.written('x-amz-acl')?.toLowerCase(),
@@ -141,7 +148,9 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   },
   's3:object-lock-remaining-retention-days': (asked) => {
     const ms = retainUntilMs(asked);
-    return ms === undefined ? undefined : String(Math.ceil((ms - toMs(asked.environment.clock.now())) / DAY_MS));
+    if (ms === undefined) return undefined;
+    const remainingMs = ms - toMs(asked.environment.clock.now());
+    return String(Math.ceil(remainingMs / DAY_MS));
   },
   's3:object-lock-legal-hold': (asked) => asked.written('x-amz-object-lock-legal-hold')?.toUpperCase(),
   // The STS operations give these.

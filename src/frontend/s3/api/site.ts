@@ -26,7 +26,7 @@ export interface SiteRequest {
   admit(sender: string | undefined): Promise<void>;
   /** Counts a refusal, and delays it if the client's address has had too many. */
   refuse(): Promise<void>;
-  /** Has the audit log record the request, which it otherwise does only after `runS3`. */
+  /** Tells the audit log to record the request, which it otherwise does only after `runS3`. */
   record(what: {
     readonly operation: string;
     readonly identity: Identity | undefined;

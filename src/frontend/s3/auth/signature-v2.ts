@@ -102,7 +102,7 @@ export class SignatureV2 {
     return { identity, signature: { version: 'AWS', type: 'REST-QUERY-STRING', seconds: undefined } };
   }
 
-  /** @param fields those of a POST form, with names in lower case */
+  /** @param fields the fields of a POST form, with names in lower case */
   verifyForm(fields: ReadonlyMap<string, string>, policy: string, now: number): Signed {
     const id = fields.get('awsaccesskeyid');
     const signature = fields.get('signature');

@@ -119,7 +119,10 @@ function canonicalQuery({ query, repeats = [] }: RequestUri, sortsValues: boolea
   return [...query, ...repeats]
     .filter(([name]) => name !== 'X-Amz-Signature')
     .map(([name, value]) => [percentEncode(name), percentEncode(value)] as const)
-    .sort(([a, first], [b, second]) => (a === b ? (sortsValues ? order(first, second) : 0) : order(a, b)))
+    .sort(([a, first], [b, second]) => {
+      if (a !== b) return order(a, b);
+      return sortsValues ? order(first, second) : 0;
+    })
     .map(([name, value]) => `${name}=${value}`)
     .join('&');
 }
@@ -220,7 +223,7 @@ export class SignatureV4 {
     );
   }
 
-  /** @param fields those of a POST form, with names in lower case */
+  /** @param fields the fields of a POST form, with names in lower case */
   verifyForm(fields: ReadonlyMap<string, string>, policy: string, now: number): Signed {
     const [algorithm, credential, time, signature] = ['algorithm', 'credential', 'date', 'signature'].map((name) =>
       fields.get(`x-amz-${name}`),

@@ -91,7 +91,7 @@ export class Transfer {
   }
 
   #keyOf({ clientKey, check }: KeySource): CustomerKey {
-    return must(CustomerKey.open(clientKey, check, this.resources.random), 'there is a key');
+    return must(CustomerKey.open(clientKey, check, this.resources.random), 'a sealed transfer has a customer key');
   }
 
   /** The router leaves the body with the client until it gets a byte. */
@@ -178,9 +178,8 @@ export class Transfer {
   async #download({ start, end, sealed }: DownloadJob): Promise<boolean> {
     const read = this.#read.bind(this);
     const from = start + this.skipBytes;
-    for await (const data of sealed
-      ? decrypt({ info: sealed.info, read }, this.#keyOf(sealed.key), from, end)
-      : read(from, end)) {
+    const content = sealed ? decrypt({ info: sealed.info, read }, this.#keyOf(sealed.key), from, end) : read(from, end);
+    for await (const data of content) {
       if (!(await new Promise<boolean>((resolve) => this.body.write(data, (error) => resolve(!error))))) return false;
       this.#bytes += data.length;
     }
@@ -205,7 +204,7 @@ export class Transfer {
         const data = await must(pieces[0]?.filled, 'a span is being fetched');
         for (let done = 0; done < data.length; done += RELAYED_BYTES) yield data.subarray(done, done + RELAYED_BYTES);
         const relayed = pieces.shift();
-        buffers.give(must(relayed, 'it is still there').buffer);
+        buffers.give(must(relayed, 'the relayed buffer is still held').buffer);
       }
     } finally {
       for (const { buffer, filled } of pieces) {

@@ -78,10 +78,13 @@ async function listen(call: Call, bucket: Bucket | undefined): Promise<S3Respons
       const batch = heard.splice(0, EVENTS_AT_A_TIME).filter(isShown).map(readable);
       if (batch.length > 0) await store.settled();
       const text = batch.map((event) => `${JSON.stringify({ Records: [recordOf(event, region, true)] })}\n`).join('');
-      const piece = text !== '' ? Buffer.from(text) : clock.monotonicMs() - sentMs >= pingMs ? PING : NOTHING;
+      let piece = NOTHING;
+      if (text !== '') piece = Buffer.from(text);
+      else if (clock.monotonicMs() - sentMs >= pingMs) piece = PING;
       if (piece.length > 0) sentMs = clock.monotonicMs();
       yield piece;
-      await (heard.length === 0 ? clock.sleep(POLL_MS) : clock.yield());
+      if (heard.length === 0) await clock.sleep(POLL_MS);
+      else await clock.yield();
     }
   }
   return {

@@ -24,7 +24,7 @@ export interface Md5Stream {
 export interface Md5ThreadOptions {
   readonly native: NativeMd5;
   readonly clock: Pick<Clock, 'yield'>;
-  /** Has buffers of HASH_RING_BYTES. */
+  /** Holds buffers of HASH_RING_BYTES. */
   readonly rings: BufferPool;
 }
 

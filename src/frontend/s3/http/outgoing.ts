@@ -55,7 +55,8 @@ export class Outgoing {
     this.connection.allow(STALL_MS);
     if (transfer !== undefined) return this.#delegate(answer, transfer);
     if (content !== undefined && this.response.req.method !== 'HEAD') {
-      await (answer.isEndless === true ? this.#sendEndless(answer, content) : this.#sendContent(answer, content));
+      if (answer.isEndless === true) await this.#sendEndless(answer, content);
+      else await this.#sendContent(answer, content);
       return;
     }
     const data = xml === undefined ? undefined : Buffer.from(xml);
@@ -75,12 +76,13 @@ export class Outgoing {
   async #sendContent(answer: S3Response, content: NonNullable<S3Response['content']>): Promise<void> {
     let piece = await content.next();
     let left = this.#writeHead(answer, undefined);
-    for (; piece.done !== true && piece.value.length < left; piece = await content.next()) {
+    while (piece.done !== true && piece.value.length < left) {
       await this.#write(piece.value);
       if (this.connection.closed) return;
       left -= piece.value.length;
       // Neither a hole in a file nor a fast client makes this loop wait.
       await this.ticket.sent(piece.value.length);
+      piece = await content.next();
     }
     const last = piece.done === true ? undefined : piece.value;
     if ((last?.length ?? 0) !== left) throw new OperatingError('EIO', 'the content does not have the announced length');

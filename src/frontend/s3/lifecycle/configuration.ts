@@ -70,7 +70,7 @@ export function filterOf({ Prefix, Filter = {} }: Rule): Filter {
   return { prefix, tags: Filter.And?.Tags ?? (Filter.Tag === undefined ? [] : [Filter.Tag]), above, below };
 }
 
-/** Delete markers and uploads have neither tags nor a size, so only such a filter selects them. */
+/** Delete markers and uploads have neither tags nor a size, so only a filter by prefix alone selects them. */
 export const isPrefixOnly = ({ tags, above, below }: Filter): boolean =>
   tags.length === 0 && (above ?? below) === undefined;
 
@@ -180,7 +180,7 @@ export function validConfiguration(given: unknown, classes?: readonly string[]):
   normalise(rules);
   for (const each of rules) {
     for (const { StorageClass: name } of [...(each.Transitions ?? []), ...(each.NoncurrentVersionTransitions ?? [])]) {
-      if (classes?.includes(name) === false) {
+      if (classes !== undefined && !classes.includes(name)) {
         throw new S3Error(
           'InvalidStorageClass',
           `The pool has no storage class "${name.slice(0, 64)}". It has ${classes.join(', ')}.`,

@@ -28,7 +28,8 @@ export interface Due {
 const after = (sinceMs: number, days: number): number => Math.ceil(sinceMs / DAY_MS + days) * DAY_MS;
 
 function timeOf({ Days, Date }: Moment, sinceMs: number): number {
-  return Date !== undefined ? (dateMs(Date) ?? Infinity) : Days === undefined ? Infinity : after(sinceMs, Days);
+  if (Date !== undefined) return dateMs(Date) ?? Infinity;
+  return Days === undefined ? Infinity : after(sinceMs, Days);
 }
 
 function noncurrentTime(
@@ -95,12 +96,11 @@ export class KeyRules {
   expiry(object: ObjectSummary, tags: readonly Tag[] | undefined, newer = 0): Due | undefined {
     const { isCurrent, lockedUntilMs } = object.age;
     const sinceMs = this.startMs(object.age.sinceMs);
-    const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number =>
-      isCurrent
-        ? timeOf(current ?? {}, sinceMs)
-        : older === undefined
-          ? Infinity
-          : noncurrentTime(older, sinceMs, newer);
+    const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number => {
+      if (isCurrent) return timeOf(current ?? {}, sinceMs);
+      if (older === undefined) return Infinity;
+      return noncurrentTime(older, sinceMs, newer);
+    };
     const kept = (rule: Rule): number | undefined =>
       isCurrent ? undefined : rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions;
     const due = (rule: Rule): Due => ({

@@ -74,11 +74,8 @@ export async function putBucketLifecycle(call: BucketCall): Promise<S3Response> 
   const minimumSize = choiceOf(request.headers, MINIMUM_SIZE, MINIMUM_SIZES);
   const document = (await requiredDocument(call, DOCUMENT, `Bucket${DOCUMENT}`)).only('Rule');
   const given = { TransitionDefaultMinimumObjectSize: minimumSize, Rules: document.children.map(ruleOfXml) };
-  await store.buckets.configure(
-    bucket,
-    LIFECYCLE_SETTING,
-    changedLifecycle(bucket.settings, validConfiguration(given, store.classes.names())),
-  );
+  const configuration = validConfiguration(given, store.classes.names());
+  await store.buckets.configure(bucket, LIFECYCLE_SETTING, changedLifecycle(bucket.settings, configuration));
   return { headers: { [MINIMUM_SIZE]: minimumSize ?? MINIMUM_SIZES[0] } };
 }
 

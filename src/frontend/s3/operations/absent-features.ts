@@ -10,9 +10,10 @@ import { xmlDocument } from '../protocol/xml.js';
 /** The headers that ask for a missing feature unless they have one of these values. */
 const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([['x-amz-bucket-namespace', ['global']]]);
 
-/** The beginnings of the headers that always ask for one. */
+/** Matches the names of the headers that ask for a missing feature, whatever their value. */
 const REFUSED = new RegExp(
   `^content-range$|^x-amz-(${[
+    // Every Object Lock header except the three that are supported.
     'object-lock-(?!(mode|retain-until-date|legal-hold)$)',
     'write-offset-bytes',
     'rename-source',
@@ -22,13 +23,13 @@ const REFUSED = new RegExp(
 );
 
 /**
- * @param headers those of a request, or the fields of a form
+ * @param headers the headers of a request, or the fields of a form
  * @throws S3Error NotImplemented
  */
 export function refuseAbsentFeatures(headers: ReadonlyMap<string, string>): void {
   for (const [name, value] of headers) {
     const accepted = ACCEPTED_VALUES.get(name);
-    // The value of another header may be a secret key, so the message does not repeat it.
+    // This message leaves out the value, which may be a secret. The headers in ACCEPTED_VALUES carry no secrets.
     if (accepted === undefined && REFUSED.test(name)) {
       throw notImplemented(`The feature that the header ${name} asks for`);
     }
@@ -39,6 +40,6 @@ export function refuseAbsentFeatures(headers: ReadonlyMap<string, string>): void
 }
 
 /** Returns an operation that reports a configuration which never changes. */
-export function fixed(root: string, ...children: readonly string[]): () => S3Response {
+export function constantConfiguration(root: string, ...children: readonly string[]): () => S3Response {
   return () => ({ xml: xmlDocument(root, ...children) });
 }

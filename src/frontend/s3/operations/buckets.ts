@@ -145,8 +145,9 @@ export async function createBucket(call: Call): Promise<S3Response> {
   const locks =
     headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
   const versioning = locks ? ({ state: 'enabled', objectLock: true } as const) : undefined;
-  for (const action of locks ? (['s3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration'] as const) : []) {
-    demand(call, { action, bucket });
+  if (locks) {
+    demand(call, { action: 's3:PutBucketVersioning', bucket });
+    demand(call, { action: 's3:PutBucketObjectLockConfiguration', bucket });
   }
   const settings = new Map([...accessSettingsOfNewBucket({ ...call, bucket }), ...(await readConfiguration(call))]);
   if (settings.has(TAGS)) demand(call, { action: 's3:PutBucketTagging', bucket });

@@ -39,12 +39,17 @@ export function wantedAlgorithm(headers: ReadonlyMap<string, string>): ChecksumA
   return choiceOf(headers, 'x-amz-checksum-algorithm', CHECKSUM_ALGORITHMS);
 }
 
+function typesOfAlgorithm(algorithm: ChecksumAlgorithm): readonly string[] {
+  if (algorithm === 'CRC64NVME') return ['FULL_OBJECT'];
+  return algorithm in CRCS ? CHECKSUM_TYPES : ['COMPOSITE'];
+}
+
 /**
  * Returns the checksum type of a multipart upload.
  * @throws S3Error InvalidRequest if the algorithm does not have the wanted type
  */
 export function checksumType(algorithm: ChecksumAlgorithm, wanted: string | undefined): string {
-  const types = algorithm === 'CRC64NVME' ? ['FULL_OBJECT'] : algorithm in CRCS ? CHECKSUM_TYPES : ['COMPOSITE'];
+  const types = typesOfAlgorithm(algorithm);
   const type = types.find((each) => wanted === undefined || each === wanted);
   if (type === undefined) {
     throw new S3Error('InvalidRequest', `The checksum type ${wanted} cannot be used with ${algorithm}.`);

@@ -53,7 +53,8 @@ export async function deleteAllVersions(call: BucketCall): Promise<void> {
   const below = async () =>
     (await store.versions.list(bucket, { prefix, delimiter: '', after: '', limit: PAGE_ITEMS_MAX })).versions;
   const own = () => store.versions.of(bucket, request.key, PAGE_ITEMS_MAX);
-  for (const list of prefix === request.key ? [below] : [below, own]) {
+  const listings = prefix === request.key ? [below] : [below, own];
+  for (const list of listings) {
     for (let page = await list(); page.length > 0; page = await list()) {
       for (let at = 0; at < page.length; at += DELETES_AT_A_TIME) {
         if (clock.monotonicMs() > endMs) {

@@ -51,7 +51,8 @@ export async function listedMetadata(
   const { clock, request } = call;
   const described = new Map<ObjectSummary, string>();
   let sinceMs = clock.monotonicMs();
-  for (const object of request.query.get('metadata') === 'true' ? objects : []) {
+  if (request.query.get('metadata') !== 'true') return described;
+  for (const object of objects) {
     described.set(object, await describe(call, object, byVersion));
     if (clock.monotonicMs() - sinceMs < AUTHORISING_MS_AT_A_TIME) continue;
     await clock.yield();

@@ -148,18 +148,20 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
   if (bucket.versioning !== undefined) headers[VERSION_ID] = shownVersion(bucket, info.version);
   const retention = info.lock.retention && may('s3:GetObjectRetention') ? info.lock.retention : undefined;
   addLockHeaders(headers, { retention, legalHold: info.lock.legalHold && may('s3:GetObjectLegalHold') });
-  for (const name of query.size === 0 ? [] : CONTENT_HEADERS) {
-    const text = query.get(`response-${name}`);
-    if (text === undefined) continue;
-    // Otherwise anyone could have a public object served as a web page.
-    if (request.identity === undefined) {
-      throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
+  if (query.size > 0) {
+    for (const name of CONTENT_HEADERS) {
+      const text = query.get(`response-${name}`);
+      if (text === undefined) continue;
+      // Otherwise anyone could have a public object served as a web page.
+      if (request.identity === undefined) {
+        throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
+      }
+      const value = Buffer.from(text).toString('latin1');
+      if (!HEADER_VALUE.test(value)) {
+        throw invalidArgument(`response-${name}`, text, 'must not contain control characters');
+      }
+      headers[name] = value;
     }
-    const value = Buffer.from(text).toString('latin1');
-    if (!HEADER_VALUE.test(value)) {
-      throw invalidArgument(`response-${name}`, text, 'must not contain control characters');
-    }
-    headers[name] = value;
   }
   return headers;
 }

@@ -29,13 +29,18 @@ function hasGuard(headers: S3Request['headers'], name: string): boolean {
   return !LOCK_HEADERS.includes(name) || asksForLock(headers, name);
 }
 
+function pathPattern(bucket: string, key: string): string {
+  if (bucket === '') return '/';
+  return key === '' ? '/bucket' : '/bucket/key';
+}
+
 /**
  * Returns the route, and the request without the parameters that it ignores. Those must not satisfy the condition of a
  * policy.
  */
 function routeOf(request: S3Request): [Route, S3Request] {
   const { method, bucket, key, query, repeats = [], headers } = request;
-  const target = `${method} ${bucket === '' ? '/' : key === '' ? '/bucket' : '/bucket/key'}`;
+  const target = `${method} ${pathPattern(bucket, key)}`;
   const isRead = method === 'GET' || method === 'HEAD';
   const resources = [...query.keys()].filter((name) => isSubResource(name, isRead && key !== ''));
   const resource = resources.find((name) => ROUTES.has(`${target}?${name}`));

@@ -39,7 +39,7 @@ import {
   retentionContent,
 } from '../versions/object-locks.js';
 import { deleteBucketWebsite, getBucketWebsite, putBucketWebsite } from '../website/operations.js';
-import { fixed } from './absent-features.js';
+import { constantConfiguration } from './absent-features.js';
 import { createBucket, deleteBucket, getBucketLocation, headBucket, listBuckets, WITH_OBJECT_LOCK } from './buckets.js';
 import { completeUpload } from './completion.js';
 import { DELETE_CONDITIONS, WRITE_CONDITIONS } from './conditions.js';
@@ -220,8 +220,8 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
     onObject('AbortMultipartUpload', 's3:AbortMultipartUpload', abortUpload, ofUpload(['x-amz-if-match-initiated-time'])),
 
   'GET /bucket?accelerate':
-    onBucket('GetBucketAccelerateConfiguration', 's3:GetAccelerateConfiguration', fixed('AccelerateConfiguration')),
-  'GET /bucket?logging': onBucket('GetBucketLogging', 's3:GetBucketLogging', fixed('BucketLoggingStatus')),
+    onBucket('GetBucketAccelerateConfiguration', 's3:GetAccelerateConfiguration', constantConfiguration('AccelerateConfiguration')),
+  'GET /bucket?logging': onBucket('GetBucketLogging', 's3:GetBucketLogging', constantConfiguration('BucketLoggingStatus')),
   'GET /bucket?requestPayment': onBucket('GetBucketRequestPayment', 's3:GetBucketRequestPayment',
-    fixed('RequestPaymentConfiguration', element('Payer', 'BucketOwner'))),
+    constantConfiguration('RequestPaymentConfiguration', element('Payer', 'BucketOwner'))),
 }));

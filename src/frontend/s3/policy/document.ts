@@ -127,7 +127,7 @@ function parseActions({ value, negated, refuse }: Element, effect: Statement['ef
   return parsing.isMinio ? actionsInMinio(named, effect) : named;
 }
 
-/** The resources and conditions of such a statement are those of another service, and it may have none. */
+/** A statement for another service has that service's resources and conditions, or none at all. */
 function isForOtherService({ value, negated, refuse }: Element, { isMinio }: Parsing): boolean {
   return (
     !negated &&

@@ -40,7 +40,9 @@ function addAws(principals: Principals, text: string, refuse: Refuse): void {
       SESSION.exec(text) ??
       refuse(`${quoted(text)} is not one user, role or session; ${ADVICE}`);
     if (account !== '' && account !== ACCOUNT) refuseAccount();
-    (kind === 'user' ? principals.users : kind === 'role' ? principals.roles : principals.sessions).add(path);
+    if (kind === 'user') principals.users.add(path);
+    else if (kind === 'role') principals.roles.add(path);
+    else principals.sessions.add(path);
   }
 }
 

@@ -52,7 +52,9 @@ function groupsOfIPv6(text: string): number[] {
 export function parseNetwork(text: string): Network | undefined {
   if (text.length > SCALAR_CHARS_MAX) return undefined;
   const [, address = '', bits] = /^([^/%]+)(?:%[^/]+|\/(\d{1,3}))?$/.exec(text) ?? [];
-  const groups = isIPv4(address) ? groupsOfIPv4(address) : isIPv6(address) ? groupsOfIPv6(address) : undefined;
+  let groups;
+  if (isIPv4(address)) groups = groupsOfIPv4(address);
+  else if (isIPv6(address)) groups = groupsOfIPv6(address);
   if (groups === undefined) return undefined;
   const prefixBits = bits === undefined ? groups.length * GROUP_BITS : Number(bits);
   if (prefixBits > groups.length * GROUP_BITS) return undefined;

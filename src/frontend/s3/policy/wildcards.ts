@@ -10,9 +10,10 @@ export const ANY_CHARACTER = 1;
 export type Piece = string | typeof STAR | typeof ANY_CHARACTER;
 
 export function parseWildcards(text: string): Piece[] {
-  return (text.match(/\*+|\?|[^*?]+/g) ?? []).map((piece) =>
-    piece.startsWith('*') ? STAR : piece === '?' ? ANY_CHARACTER : piece,
-  );
+  return (text.match(/\*+|\?|[^*?]+/g) ?? []).map((piece) => {
+    if (piece.startsWith('*')) return STAR;
+    return piece === '?' ? ANY_CHARACTER : piece;
+  });
 }
 
 function nextCharacter(text: string, at: number): number {

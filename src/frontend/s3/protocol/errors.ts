@@ -117,6 +117,11 @@ export interface S3ErrorDetail {
   readonly cause?: unknown;
 }
 
+function errnoOfStatus(status: number): 'ENOENT' | 'EINVAL' | 'EIO' {
+  if (status === 404) return 'ENOENT';
+  return status < 500 ? 'EINVAL' : 'EIO';
+}
+
 /** An operating error that the client receives as an error document. */
 export class S3Error extends OperatingError {
   readonly status: number;
@@ -132,7 +137,7 @@ export class S3Error extends OperatingError {
     // The stack trace is most of the cost of a refusal, and only a failure of the server needs one.
     const { stackTraceLimit } = Error;
     if (status !== 500) Error.stackTraceLimit = 0;
-    super(status === 404 ? 'ENOENT' : status < 500 ? 'EINVAL' : 'EIO', message ?? standard, { cause: detail.cause });
+    super(errnoOfStatus(status), message ?? standard, { cause: detail.cause });
     Error.stackTraceLimit = stackTraceLimit;
     this.status = status;
     this.fields = detail.fields ?? {};

@@ -40,7 +40,7 @@ export function withCompat(request: S3Request, compat: Compat | undefined): S3Re
   return { ...request, headers, query, compat };
 }
 
-/** A request for such a key would act on another one. @throws OperatingError EEXIST */
+/** A request for a key with a leading slash would act on another key. @throws OperatingError EEXIST */
 export async function checkNoLeadingSlashes(store: ObjectStore): Promise<void> {
   for (const bucket of store.buckets.all()) {
     if ((await store.list(bucket, { prefix: '/', delimiter: '', after: '', limit: 1 })).objects.length > 0) {

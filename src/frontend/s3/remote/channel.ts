@@ -91,7 +91,7 @@ export class Channel<Remote extends Methods<Remote>> {
     return this.#call(PING, []).then(() => undefined, ignoreFailure);
   }
 
-  /** Has a message sent at the end of this tick, even if it is empty so far. */
+  /** Schedules a message for the end of this tick, even if it is empty so far. */
   sendSoon(): void {
     if (this.#isSendingSoon) return;
     this.#isSendingSoon = true;

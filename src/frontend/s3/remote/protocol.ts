@@ -33,7 +33,7 @@ export type Content = readonly [draft: Handle | NewDraft, last: Place | undefine
  * object has.
  */
 export type Approved = store.Metadata | undefined | 'any';
-/** The result of such a change, or the metadata that has prevented it. */
+/** The result of a change that the worker has authorised, or the metadata that has prevented it. */
 export type Rechecked = boolean | store.Metadata;
 
 export interface Opened {

@@ -69,14 +69,14 @@ export class RemoteDraft implements Draft {
       'the reader is of this store, and was opened for sharing',
     );
     assert(this.#filled === 0, 'written bytes do not precede shared ones');
-    await this.#stored();
+    await this.#waitUntilStored();
     await this.link.channel.call('share', this.#handle, source.handle, start, end);
     this.size += end - start;
   }
 
   /** Has `send` pass the content to the owner, which closes its draft in any case. */
   async publish<T>(send: (content: Content) => Promise<T>): Promise<T> {
-    await this.#stored();
+    await this.#waitUntilStored();
     const { inOwner } = this;
     assert(inOwner !== undefined, 'a draft is published once');
     this.inOwner = undefined;
@@ -111,17 +111,17 @@ export class RemoteDraft implements Draft {
 
   async #store(buffer: Buffer): Promise<void> {
     const { link } = this;
-    await this.#stored();
+    await this.#waitUntilStored();
     this.#buffer = undefined;
     this.#filled = 0;
     this.#storing = link.channel
       .call('append', this.#handle, link.placeOf(buffer, buffer.length))
       .catch((error: unknown) => void (this.#failure = asOperatingError(error)))
       .finally(() => link.blobs.give(buffer));
-    if (!link.blobs.plenty) await this.#stored();
+    if (!link.blobs.plenty) await this.#waitUntilStored();
   }
 
-  async #stored(): Promise<void> {
+  async #waitUntilStored(): Promise<void> {
     await this.#storing;
     if (this.#failure !== undefined) throw this.#failure;
   }

@@ -39,7 +39,15 @@ function tablesOf(accounts: Source['accounts']): [TableName, Map<string, object>
     ['users', byName(accounts.users())],
     ['groups', byName(accounts.groups())],
     ['roles', byName(accounts.roles())],
-    ['trustPolicies', byName(accounts.roles().flatMap(({ name }) => accounts.trustPolicy(name) ?? []))],
+    [
+      'trustPolicies',
+      byName(
+        accounts
+          .roles()
+          .map(({ name }) => accounts.trustPolicy(name))
+          .filter((policy) => policy !== undefined),
+      ),
+    ],
     ['providers', byName(accounts.providers())],
     ['policies', byName(accounts.policies())],
     ['keys', new Map(accounts.accessKeys().map((key) => [key.id, key]))],

@@ -127,7 +127,9 @@ export function userOf(accounts: Pick<AccountView, 'group' | 'policy'>, provider
   // An import gives MinIO's policy this prefix if its name is a spelling of a built-in one, which allows other things.
   const spellings = (name: string): string[] =>
     BUILT_IN_POLICY_NAMES.includes(policyName(name)) ? [`minio-${name}`, policyName(name)] : [name];
-  const spelled = named.flatMap((name) => spellings(name).find((each) => hasPolicy(accounts, each)) ?? []);
+  const spelled = named
+    .map((name) => spellings(name).find((each) => hasPolicy(accounts, each)))
+    .filter((name) => name !== undefined);
   const rights =
     foreignClient(provider, claims) === undefined
       ? { groups, policies: [...new Set(spelled)] }

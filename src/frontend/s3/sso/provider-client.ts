@@ -72,8 +72,9 @@ export function providerFailure(thrown: unknown, step: string): OperatingError {
   if (thrown instanceof oidc.WWWAuthenticateChallengeError) {
     return new OperatingError('EACCES', `the provider has refused ${step}`, { hint: CLIENT_HINT });
   }
-  const detail =
-    cause instanceof Error ? cause.message : cause instanceof Response ? `the status is ${cause.status}` : message;
+  let detail = message;
+  if (cause instanceof Error) detail = cause.message;
+  else if (cause instanceof Response) detail = `the status is ${cause.status}`;
   return new ProviderError(`${step} has failed: ${detail.slice(0, REASON_CHARS_MAX)}`);
 }
 
@@ -117,7 +118,7 @@ export class ProviderClient {
 
   /** @param refetch asks the provider again, unless that has just been done @throws OperatingError */
   async keys(refetch: boolean): Promise<ProviderKeys> {
-    const { issuer, keys, fetchedMs } = await (refetch ? this.#refresh() : this.current());
+    const { issuer, keys, fetchedMs } = refetch ? await this.#refresh() : await this.current();
     return { issuer, keys, fetchedMs };
   }
 

@@ -38,6 +38,12 @@ function issuerOf(principal: unknown, refuse: Refuse): string {
   return issuerName(full.replace(PROVIDER_ARN_PREFIX, ''));
 }
 
+function tagOfClaim(prefix: string, claim: string): string {
+  if (prefix === 'jwt:') return claim;
+  if (claim === 'aud') return AUTHORISED_PARTY;
+  return claim === 'oaud' ? 'aud' : claim;
+}
+
 /** The policy is evaluated again with each request of a session, so it can test only what the session's token holds. */
 function keyOf(text: string, issuer: string, refuse: Refuse): KeyReference {
   const lower = text.toLowerCase();
@@ -51,7 +57,7 @@ function keyOf(text: string, issuer: string, refuse: Refuse): KeyReference {
   const claim = text.slice(prefix.length);
   return {
     key: 'jwt:',
-    tag: prefix === 'jwt:' ? claim : claim === 'aud' ? AUTHORISED_PARTY : claim === 'oaud' ? 'aud' : claim,
+    tag: tagOfClaim(prefix, claim),
   };
 }
 
@@ -118,12 +124,11 @@ export function mayAssume(accounts: Pick<AccountView, 'trustPolicy'>, role: Role
   const policy = accounts.trustPolicy(role.name);
   const statements = policy === undefined ? [] : statementsOf(policy);
   if (statements === undefined) return false;
-  const value: Question['value'] = (key, tag) =>
-    key !== 'jwt:'
-      ? sessionName
-      : tag === AUTHORISED_PARTY
-        ? (claims.get('azp') ?? claims.get('aud'))
-        : claims.get(tag);
+  const value: Question['value'] = (key, tag) => {
+    if (key !== 'jwt:') return sessionName;
+    if (tag === AUTHORISED_PARTY) return claims.get('azp') ?? claims.get('aud');
+    return claims.get(tag);
+  };
   const question: Question = { action: 'sts:AssumeRole', resource: roleArn(role.name), principal: undefined, value };
   const evaluation: Evaluation = { question, stepsLeft: EVALUATION_STEPS_MAX };
   // Only a statement that tests the token can admit one of another client.

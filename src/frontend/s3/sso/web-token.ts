@@ -73,12 +73,8 @@ const secretOf = (provider: Provider, { keyId }: WebClaims): string =>
 export function issueWebToken(provider: Provider, claims: WebClaims, random: Random): WebToken {
   const nonce = random.bytes(NONCE_BYTES);
   const cipher = createCipheriv('aes-256-gcm', cipherKey(provider), nonce);
-  const box = Buffer.concat([
-    nonce,
-    cipher.update(deflateRawSync(JSON.stringify(claims))),
-    cipher.final(),
-    cipher.getAuthTag(),
-  ]);
+  const compressed = deflateRawSync(JSON.stringify(claims));
+  const box = Buffer.concat([nonce, cipher.update(compressed), cipher.final(), cipher.getAuthTag()]);
   const text = `${WEB_TOKEN_PREFIX}${Buffer.from(provider.name).toString('base64url')}.${box.toString('base64url')}`;
   return { text, secret: secretOf(provider, claims), claims, provider };
 }

@@ -20,9 +20,10 @@ const status = (pattern: RegExp, rule: string) =>
   v.optional(v.pipe(v.string('must be a number in quotes'), v.regex(pattern, rule)));
 const hasField = (fields: object): boolean => Object.values(fields).some((value) => value !== undefined);
 const fields = <Entries extends v.ObjectEntries>(entries: Entries) =>
-  v.strictObject(entries, ({ expected }) =>
-    expected === 'never' ? 'is not known' : expected === 'Object' ? 'must be an object' : 'is missing',
-  );
+  v.strictObject(entries, ({ expected }) => {
+    if (expected === 'never') return 'is not known';
+    return expected === 'Object' ? 'must be an object' : 'is missing';
+  });
 
 const conditionSchema = fields({
   KeyPrefixEquals: v.optional(text),

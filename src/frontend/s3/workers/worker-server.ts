@@ -195,7 +195,8 @@ class WorkerServer implements S3Server {
       );
     });
     try {
-      await (this.#closed === undefined ? worker.start(this.#settings(number)) : worker.close(0, 0));
+      if (this.#closed === undefined) await worker.start(this.#settings(number));
+      else await worker.close(0, 0);
     } catch (error) {
       await ended;
       throw error;

@@ -88,8 +88,8 @@ async function history(test: Test, seed: number): Promise<number> {
     });
     await source.namespace.snapshots.create(`s${round}`);
     const points = await (await backup.open()).points();
-    const base =
-      random.below(8) === 0 ? undefined : random.below(4) === 0 ? points[random.below(points.length)] : points.at(-1);
+    let base;
+    if (random.below(8) !== 0) base = random.below(4) === 0 ? points[random.below(points.length)] : points.at(-1);
     await backUp(backup, random, await outgoing(source, `s${round}`, base?.state.name));
     const removed = points.filter(() => random.below(3) === 0);
     await persist(backup, random, (store) =>

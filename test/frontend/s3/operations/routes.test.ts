@@ -152,13 +152,16 @@ t.test('no request causes a programmer error', async (t) => {
       if (name.startsWith('?')) query.set(name.slice(1), pick(VALUES));
       else headers.set(name, Buffer.from(pick(VALUES)).toString('latin1'));
     }
-    const document = query.has('delete')
-      ? `<Delete><Object><Key>${often('b')}</Key><Size>${often('1')}</Size></Object></Delete>`
-      : query.has('tagging')
-        ? `<Tagging><TagSet><Tag><Key>${often('b')}</Key><Value>${often('b')}</Value></Tag></TagSet></Tagging>`
-        : query.has('retention')
-          ? `<Retention><Mode>${often('GOVERNANCE')}</Mode><RetainUntilDate>${often('9000-01-01T00:00:00Z')}</RetainUntilDate></Retention>`
-          : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
+    let document: string;
+    if (query.has('delete')) {
+      document = `<Delete><Object><Key>${often('b')}</Key><Size>${often('1')}</Size></Object></Delete>`;
+    } else if (query.has('tagging')) {
+      document = `<Tagging><TagSet><Tag><Key>${often('b')}</Key><Value>${often('b')}</Value></Tag></TagSet></Tagging>`;
+    } else if (query.has('retention')) {
+      document = `<Retention><Mode>${often('GOVERNANCE')}</Mode><RetainUntilDate>${often('9000-01-01T00:00:00Z')}</RetainUntilDate></Retention>`;
+    } else {
+      document = `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
+    }
     const request: S3Request = {
       method,
       query,

@@ -137,13 +137,10 @@ export class History {
     try {
       const action = await send({ Bucket, Key }, { abortSignal: AbortSignal.timeout(REQUEST_MS) });
       operations.push({ ...action, startMs, endMs: performance.now() });
-      count(
-        action.kind === 'swap' && action.refused === true
-          ? 'refused'
-          : action.kind === 'write' && action.value === null
-            ? 'delete'
-            : action.kind,
-      );
+      let outcome: Parameters<typeof count>[0] = action.kind;
+      if (action.kind === 'swap' && action.refused === true) outcome = 'refused';
+      else if (action.kind === 'write' && action.value === null) outcome = 'delete';
+      count(outcome);
       return action;
     } catch (error) {
       const { name = '', code = name, $metadata: { httpStatusCode: status = 500 } = {} } = error as Failure;
