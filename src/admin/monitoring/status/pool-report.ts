@@ -144,12 +144,12 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   let running: 'mounted' | 'served' | undefined;
   if (mountpoint !== undefined) running = 'mounted';
   else if (options.served === true) running = 'served';
-  let state: StatusReport['state'] = running ?? 'unmounted';
-  if (running !== undefined && (options.readOnly || pool.readOnlyReason !== undefined)) state = 'read-only';
+  let poolState: StatusReport['state'] = running ?? 'unmounted';
+  if (running !== undefined && (options.readOnly || pool.readOnlyReason !== undefined)) poolState = 'read-only';
   return {
     pool: name,
     pool_id: membership.poolId,
-    state,
+    state: poolState,
     health,
     problems,
     ...withUnusableSpace(warnings, examined, membership, pool.namespace.classes.defined),

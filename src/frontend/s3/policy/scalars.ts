@@ -52,7 +52,7 @@ function groupsOfIPv6(text: string): number[] {
 export function parseNetwork(text: string): Network | undefined {
   if (text.length > SCALAR_CHARS_MAX) return undefined;
   const [, address = '', bits] = /^([^/%]+)(?:%[^/]+|\/(\d{1,3}))?$/.exec(text) ?? [];
-  let groups;
+  let groups: number[] | undefined;
   if (isIPv4(address)) groups = groupsOfIPv4(address);
   else if (isIPv6(address)) groups = groupsOfIPv6(address);
   if (groups === undefined) return undefined;
