@@ -88,7 +88,8 @@ export async function prepareFile(path: string): Promise<void> {
   await forOwner(path, async (pinned, owner) => {
     if (await exists(pinned)) return;
     const temporary = beside(pinned);
-    await (await createAs(temporary, 0o600, owner)).close();
+    const created = await createAs(temporary, 0o600, owner);
+    await created.close();
     await link(temporary, pinned).finally(() => rm(temporary));
   }).catch(ignoreFailure);
 }

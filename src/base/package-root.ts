@@ -15,11 +15,10 @@ function find(from: string): string | undefined {
   }
 }
 
+const moduleFolder = dirname(fileURLToPath(import.meta.url));
+
 /** The absolute path of the package's folder. */
-export const packageRoot: string = must(
-  find(dirname(fileURLToPath(import.meta.url))),
-  'package.json not found above the program',
-);
+export const packageRoot: string = must(find(moduleFolder), 'package.json not found above the program');
 
 /**
  * Reads the installed version. If the build knew its commit, that follows as SemVer's build metadata, as in

@@ -42,6 +42,7 @@ export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
   // Evaluated lazily, because a user who is not in passwd(5) has no home directory.
   const home = (): string => absolute(env.HOME) ?? homeOf(uid);
   const xdgRun = absolute(env.XDG_RUNTIME_DIR);
+  const userRun = xdgRun === undefined ? `/tmp/ostraka-${uid}` : join(xdgRun, 'ostraka');
   return {
     config:
       given(env.OSTRAKA_CONFIG_DIR) ??
@@ -49,9 +50,7 @@ export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
     state:
       given(env.OSTRAKA_STATE_DIR) ??
       (root ? '/var/lib/ostraka' : join(absolute(env.XDG_STATE_HOME) ?? join(home(), '.local', 'state'), 'ostraka')),
-    run:
-      given(env.OSTRAKA_RUN_DIR) ??
-      (root ? '/run/ostraka' : xdgRun === undefined ? `/tmp/ostraka-${uid}` : join(xdgRun, 'ostraka')),
+    run: given(env.OSTRAKA_RUN_DIR) ?? (root ? '/run/ostraka' : userRun),
   };
 }
 

@@ -3,7 +3,7 @@
  * before the pool has its new epoch, so it uses a separate, read-only instance of the storage layer.
  */
 import { OperatingError } from '../base/errors.js';
-import type { BlobId } from '../base/data/ids.js';
+import { NO_DISK, type BlobId } from '../base/data/ids.js';
 import type { Location } from '../base/data/location.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
@@ -64,7 +64,7 @@ export async function openRecoveredData(
   const missing = async (location: Location): Promise<number[]> => {
     const damaged = new Set((await storage.inspect(location, 'frames')).map(({ shard }) => shard));
     return location.shards.flatMap(({ disk }, shard) =>
-      disk !== 0 && (damaged.has(shard) || diskSet.disk(disk) === undefined) ? [shard] : [],
+      disk !== NO_DISK && (damaged.has(shard) || diskSet.disk(disk) === undefined) ? [shard] : [],
     );
   };
   const away = (): number =>
@@ -92,9 +92,9 @@ export async function openRecoveredData(
         const shards = await missing(location);
         // A later entry may have another place for it.
         if ((doubtful.get(location.blob)?.position ?? 0) <= position) doubtful.set(location.blob, { position, shards });
-        if (location.shards.filter(({ disk }) => disk !== 0).length - shards.length >= location.k) continue;
+        if (location.shards.filter(({ disk }) => disk !== NO_DISK).length - shards.length >= location.k) continue;
         const there = location.shards.filter(
-          ({ disk }, shard) => disk !== 0 && (diskSet.disk(disk) === undefined || !shards.includes(shard)),
+          ({ disk }, shard) => disk !== NO_DISK && (diskSet.disk(disk) === undefined || !shards.includes(shard)),
         );
         undecided ||= there.length >= location.k;
         log('warn', `log entry ${position} points to missing data`, { position });

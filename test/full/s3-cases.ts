@@ -100,7 +100,8 @@ async function postForm(s3: S3, name: Name): Promise<void> {
   const response = await fetch(url, { method: 'POST', body });
   const text = await response.text();
   if (!response.ok) {
-    refuse(text.includes('QuotaExceeded') ? 'EDQUOT' : text.includes('InsufficientStorage') ? 'ENOSPC' : 'EIO', text);
+    if (text.includes('QuotaExceeded')) refuse('EDQUOT', text);
+    refuse(text.includes('InsufficientStorage') ? 'ENOSPC' : 'EIO', text);
   }
 }
 

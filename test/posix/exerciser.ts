@@ -103,7 +103,9 @@ export class Exerciser {
 
   #length(): number {
     const kind = this.#random.below(3);
-    return 1 + this.#random.below(kind === 0 ? 100 : kind === 1 ? 9000 : IO_BYTES_MAX);
+    if (kind === 0) return 1 + this.#random.below(100);
+    if (kind === 1) return 1 + this.#random.below(9000);
+    return 1 + this.#random.below(IO_BYTES_MAX);
   }
 
   /** What the file then holds from `offset` on. */

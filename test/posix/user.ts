@@ -51,20 +51,20 @@ const escaped = (text: string): string =>
   text.replace(/[^A-Za-z0-9_./-]/g, (byte) => `%${(byte.charCodeAt(0) & 0xff).toString(16).padStart(2, '0')}`);
 const number = (value: number | bigint): string => `i${value}`;
 const bytes = (value: Uint8Array | string): string => `h${Buffer.from(value as string, 'latin1').toString('hex')}`;
-const path = (value: Path): string => (value === NULL ? 'n' : value === FAULT ? 'x' : `s${escaped(value)}`);
+const path = (value: Path): string => {
+  if (value === NULL) return 'n';
+  if (value === FAULT) return 'x';
+  return `s${escaped(value)}`;
+};
 
 /** For messages: what an argument was. */
 function shown(argument: string): string {
   const rest = argument.slice(1);
   if (argument.startsWith('s')) return `'${rest.length > 60 ? `${rest.slice(0, 50)}… (${rest.length})` : rest}'`;
   if (argument.startsWith('i')) return rest;
-  return argument.startsWith('n')
-    ? 'NULL'
-    : argument.startsWith('x')
-      ? 'a bad address'
-      : rest.length > 40
-        ? `${rest.slice(0, 30)}…`
-        : argument;
+  if (argument.startsWith('n')) return 'NULL';
+  if (argument.startsWith('x')) return 'a bad address';
+  return rest.length > 40 ? `${rest.slice(0, 30)}…` : argument;
 }
 
 export function timespecs(times: readonly Moment[]): Buffer {

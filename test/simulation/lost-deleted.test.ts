@@ -135,9 +135,9 @@ t.test('the file is deleted after the flush has begun, and the power fails at an
     }, cutAfterMs);
     const wasDurable = pool.index.durablePosition >= deletion;
     const found = await afterPowerCut(world);
-    outcomes.add(
-      between ? 'a barrier before the deletion' : (found?.length ?? 0) > 0 ? 'content' : wasDurable ? 'durable' : 'cut',
-    );
+    if (between) outcomes.add('a barrier before the deletion');
+    else if ((found?.length ?? 0) > 0) outcomes.add('content');
+    else outcomes.add(wasDurable ? 'durable' : 'cut');
   }
   t.same([...outcomes].sort(), ['cut', 'durable']);
 });

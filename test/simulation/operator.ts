@@ -237,7 +237,8 @@ export class Operator {
     const { members } = this.#world.membership;
     for (const [number, { member, active }] of this.#promised) {
       const found = members.find((each) => each.number === number);
-      const says = `disk ${number} was said to be ${member ? (active === false ? 'draining' : 'a member') : 'gone'}`;
+      const asMember = active === false ? 'draining' : 'a member';
+      const says = `disk ${number} was said to be ${member ? asMember : 'gone'}`;
       expect((found !== undefined) === member, 'members', () => `${says} and is ${found?.state ?? 'no member'}`);
       if (active === undefined || found === undefined) continue;
       expect((found.state === 'active') === active, 'members', () => `${says} and is ${found.state}`);

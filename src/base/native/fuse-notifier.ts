@@ -63,7 +63,7 @@ export class FuseNotifier {
       for (;;) {
         const answer = socket.read(HEADER_BYTES) as Buffer | null;
         if (answer === null) break;
-        this.#answered(answer);
+        this.#onAnswer(answer);
       }
     });
     socket.on('error', () => undefined);
@@ -77,7 +77,7 @@ export class FuseNotifier {
     return socket;
   }
 
-  #answered(answer: Buffer): void {
+  #onAnswer(answer: Buffer): void {
     this.#settle(answer.readUInt32LE(NUMBER_AT), answer.readInt32LE(ERROR_AT));
   }
 

@@ -10,7 +10,7 @@ export interface NativeWorkers {
    */
   listenOn(address: string, port: number, backlog: number): number;
   /**
-   * Has an inherited listening socket closed on execve(2). Returns its port, or 0 for a Unix socket. It fails for any
+   * Sets close-on-exec on an inherited listening socket. Returns its port, or 0 for a Unix socket. It fails for any
    * other descriptor.
    */
   adoptListener(descriptor: number): number;
@@ -29,13 +29,13 @@ export interface NativeWorkers {
    * @param grows whether the file is extended if it ends earlier
    */
   mapMemoryFile(descriptor: number, offset: number, bytes: number, grows: boolean): ArrayBuffer | number;
-  /** Allocates the huge pages of such a mapping that lie wholly within an array, if the kernel can. */
+  /** Allocates the huge pages that lie wholly within `memory`, a view of a mapped memory file, if the kernel can. */
   takeHugePages(memory: Uint8Array): void;
   /**
-   * Frees the pages of such a mapping that lie wholly within an array (madvise(2), MADV_REMOVE). All processes then
-   * read zeros there.
+   * Frees the pages that lie wholly within `memory`, a view of a mapped memory file (madvise(2), MADV_REMOVE). All
+   * processes then read zeros there.
    */
   removePages(memory: Uint8Array): void;
-  /** Has the kernel kill this process when its parent ends. */
+  /** Asks the kernel to kill this process when its parent ends. */
   endWithParent(): void;
 }

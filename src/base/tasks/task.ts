@@ -83,15 +83,11 @@ export class Task {
     const { name, what, effect, everyMs } = this.spec;
     const refusal = this.context.gate?.refusal(effect);
     const isOff = this.stopped || (everyMs !== undefined && this.#timer === undefined);
-    const state = refusal
-      ? 'held'
-      : this.#problem !== undefined
-        ? 'failing'
-        : this.#running
-          ? 'running'
-          : isOff
-            ? 'stopped'
-            : 'idle';
+    let state: TaskStatus['state'] = 'idle';
+    if (refusal) state = 'held';
+    else if (this.#problem !== undefined) state = 'failing';
+    else if (this.#running) state = 'running';
+    else if (isOff) state = 'stopped';
     return { name, what, state, succeededAt: this.#succeededAt, reason: refusal?.message ?? this.#problem };
   }
 

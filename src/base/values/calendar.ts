@@ -143,8 +143,10 @@ export function shortestGapDays(text: string, nowMs: number): number | undefined
 export function checkCalendar(text: string, nowMs: number): 'valid' | 'invalid' | 'never' {
   const occurs = daysOf(text);
   if (occurs === undefined) return 'invalid';
-  for (const day = new Date(nowMs); day.getUTCFullYear() <= YEAR_MAX; day.setTime(day.getTime() + DAY_MS)) {
+  const day = new Date(nowMs);
+  while (day.getUTCFullYear() <= YEAR_MAX) {
     if (occurs(day)) return 'valid';
+    day.setTime(day.getTime() + DAY_MS);
   }
   return 'never';
 }

@@ -44,5 +44,7 @@ export function parseRate(text: string): number | undefined {
 
 /** Formats a size without rounding. Settings are stored in this form, so every release must be able to parse it. */
 export function formatExactBytes(bytes: number): string {
-  return bytes % MiB === 0 ? `${bytes / MiB}MiB` : bytes % KiB === 0 ? `${bytes / KiB}KiB` : `${bytes}`;
+  if (bytes % MiB === 0) return `${bytes / MiB}MiB`;
+  if (bytes % KiB === 0) return `${bytes / KiB}KiB`;
+  return `${bytes}`;
 }

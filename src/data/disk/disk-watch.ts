@@ -189,7 +189,7 @@ export class DiskWatch implements SetMember {
     this.#reserve?.end();
     this.#reserve = undefined;
     this.slow = false;
-    this.#failed(error);
+    this.#noteFailure(error);
     this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
     this.#host.changed(this);
   }
@@ -226,9 +226,8 @@ export class DiskWatch implements SetMember {
     const checking = this.#checking ?? Promise.resolve();
     // An attempt to bring back a disk that stalled probably hangs as well. If it ever succeeds, it closes the disk
     // itself.
-    await (this.#reason?.code === 'ETIMEDOUT'
-      ? this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure)
-      : checking);
+    if (this.#reason?.code === 'ETIMEDOUT') await this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure);
+    else await checking;
     await this.#closing;
   }
 
@@ -243,7 +242,7 @@ export class DiskWatch implements SetMember {
     this.#suspectUntilMs = this.#host.clock.monotonicMs() + DISK_SUSPICION_MS;
   }
 
-  #failed(error: OperatingError, opening = false): void {
+  #noteFailure(error: OperatingError, opening = false): void {
     this.#reason = error;
     const nowMs = this.#host.clock.monotonicMs();
     if (absentCodes.has(error.code)) {
@@ -266,7 +265,7 @@ export class DiskWatch implements SetMember {
       disk = await this.#host.open(this.member, this.directory, failedBy === 'EROFS' && this.#host.wantsReadOnly);
       if (failedBy === 'ETIMEDOUT' || failedBy === 'EROFS') readOnly = !(await this.#try(disk, failedBy));
     } catch (thrown) {
-      this.#failed(asOperatingError(thrown, { disk: this.directory }), true);
+      this.#noteFailure(asOperatingError(thrown, { disk: this.directory }), true);
       return;
     }
     if (this.#closed) {

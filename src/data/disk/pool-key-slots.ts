@@ -77,7 +77,7 @@ export class PoolKeySlots {
       await slots.#updateAll();
     }
     diskSet.onChange((_number, disk) => {
-      if (disk !== undefined && !slots.#closed) void slots.#writing.enqueue(() => slots.#arrived(disk));
+      if (disk !== undefined && !slots.#closed) void slots.#writing.enqueue(() => slots.#onDiskArrived(disk));
     });
     return slots;
   }
@@ -173,7 +173,7 @@ export class PoolKeySlots {
   }
 
   /** A disk that returns to a pool without a majority may hold a later change. */
-  async #arrived(disk: Disk): Promise<void> {
+  async #onDiskArrived(disk: Disk): Promise<void> {
     const { keys, leader } = this.#options;
     const found = (await readSuperblock(disk).catch(ignoreFailure))?.keySlots;
     if (found !== undefined && isAuthentic(keys, this.#poolId, found) && compareSlotLists(found, this.#list) > 0) {

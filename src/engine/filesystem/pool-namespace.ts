@@ -154,7 +154,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     );
   }
 
-  #removed(change: () => Awaitable<Committed<void>>): Awaitable<void> {
+  #runRemoval(change: () => Awaitable<Committed<void>>): Awaitable<void> {
     return when(this.space.paceDeletion(), () => this.#settled(change));
   }
 
@@ -275,11 +275,11 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   unlink(parent: Ino, name: string): Awaitable<void> {
-    return this.#removed(() => this.#components.directories.unlink(parent, name));
+    return this.#runRemoval(() => this.#components.directories.unlink(parent, name));
   }
 
   rmdir(parent: Ino, name: string): Awaitable<void> {
-    return this.#removed(() => this.#components.directories.rmdir(parent, name));
+    return this.#runRemoval(() => this.#components.directories.rmdir(parent, name));
   }
 
   rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {

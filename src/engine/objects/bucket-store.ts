@@ -292,13 +292,13 @@ export class BucketStore implements Buckets {
   async configure(bucket: Bucket, name: string, value: string | undefined): Promise<void> {
     const { changes } = this.#options;
     await this.change(bucket, async (change) => {
-      const now = changes.checkBucket(bucket);
-      const settings = new Map(now.settings);
+      const current = changes.checkBucket(bucket);
+      const settings = new Map(current.settings);
       const isNewWebsite = name === WEBSITE_SETTING && value !== undefined && !settings.has(name);
       if (isNewWebsite && !settings.has(PRIVATE_FILES_SETTING)) settings.set(PRIVATE_FILES_SETTING, 'refuse');
       if (value === undefined) settings.delete(name);
       else settings.set(name, value);
-      this.putIn(change, { ...now, settings });
+      this.putIn(change, { ...current, settings });
     });
   }
 

@@ -104,7 +104,7 @@ export class ContentDraft implements OwnDraft {
       this.size + data.length <= this.#expectedBytes && this.#buffer === undefined,
       'a draft gets the announced bytes in one way',
     );
-    await this.#stored();
+    await this.#awaitStore();
     const offset = this.size;
     this.size += data.length;
     if (isLast && data.length < this.#options.storage.smallBytesMax) {
@@ -113,7 +113,7 @@ export class ContentDraft implements OwnDraft {
     } else {
       this.#storing = this.#store(data, offset);
     }
-    await this.#stored();
+    await this.#awaitStore();
   }
 
   async appendFrom(content: RemoteContent): Promise<boolean> {
@@ -122,7 +122,7 @@ export class ContentDraft implements OwnDraft {
       this.size + content.length <= this.#expectedBytes && this.#buffer === undefined,
       'a draft gets the announced bytes in order',
     );
-    await this.#stored();
+    await this.#awaitStore();
     const offset = this.size;
     this.#storing = this.#attempt(async () => {
       await writeBack.room(content.length, this.storageClass);
@@ -131,7 +131,7 @@ export class ContentDraft implements OwnDraft {
       await this.#register(stored, offset, content.length);
       this.size += content.length;
     });
-    await this.#stored();
+    await this.#awaitStore();
     return this.size > offset;
   }
 
@@ -145,7 +145,7 @@ export class ContentDraft implements OwnDraft {
 
   async #storeBuffer(buffer: Buffer): Promise<void> {
     const { buffers } = this.#options;
-    await this.#stored();
+    await this.#awaitStore();
     const data = buffer.subarray(0, this.#filled);
     const offset = this.size - data.length;
     this.#buffer = undefined;
@@ -153,7 +153,7 @@ export class ContentDraft implements OwnDraft {
     this.#storing = this.#store(data, offset).finally(() => {
       buffers.give(buffer);
     });
-    if (!buffers.plenty) await this.#stored();
+    if (!buffers.plenty) await this.#awaitStore();
   }
 
   #store(data: Uint8Array, offset: number): Promise<void> {
@@ -166,7 +166,7 @@ export class ContentDraft implements OwnDraft {
     });
   }
 
-  async #stored(): Promise<void> {
+  async #awaitStore(): Promise<void> {
     await this.#storing;
     if (this.#failure !== undefined) throw this.#failure;
   }
@@ -203,11 +203,12 @@ export class ContentDraft implements OwnDraft {
 
   /** Fills an empty draft with extents whose blobs the caller holds. */
   async fillWith(extents: readonly Extent[], size: number): Promise<void> {
-    for (const left = [...extents]; left.length > 0;) {
-      const step = left.splice(
-        0,
-        Math.min(CHANGE_STEP_ROWS, left.findIndex(({ kind }) => kind === 'inline') + 1 || Infinity),
-      );
+    const left = [...extents];
+    while (left.length > 0) {
+      // A step holds at most one inline extent.
+      const firstInline = left.findIndex(({ kind }) => kind === 'inline');
+      const count = firstInline < 0 ? CHANGE_STEP_ROWS : Math.min(CHANGE_STEP_ROWS, firstInline + 1);
+      const step = left.splice(0, count);
       await this.#options.metadataStore.change(async (change) =>
         this.#append(change, await this.#inode(change), step, size),
       );
@@ -237,9 +238,10 @@ export class ContentDraft implements OwnDraft {
     assert(this.#filled === 0, 'written bytes do not precede shared ones');
     await writeBack.room();
     const shift = this.size - start;
-    for (let at = start; at < end; await clock.yield()) {
+    let at = start;
+    while (at < end) {
       const from = at;
-      ({ value: at } = await metadataStore.change(async (change) => {
+      const { value: reached } = await metadataStore.change(async (change) => {
         const run = await extentsToCopy(change, await source(change), from, end);
         const extents = run.extents.map((extent) => {
           const part = sliceExtent(
@@ -251,7 +253,9 @@ export class ContentDraft implements OwnDraft {
         });
         this.#append(change, await this.#inode(change), extents, run.end + shift);
         return run.end;
-      }));
+      });
+      at = reached;
+      await clock.yield();
     }
     this.size += end - start;
   }
@@ -288,13 +292,11 @@ export class ContentDraft implements OwnDraft {
       }
       return undefined;
     };
-    for (
-      let next = (file.flags & INODE_HAS_XATTRS) === 0 ? undefined : range.start;
-      next !== undefined;
-      await clock.yield()
-    ) {
+    let next = (file.flags & INODE_HAS_XATTRS) === 0 ? undefined : range.start;
+    while (next !== undefined) {
       const start: Uint8Array = next;
       next = (await metadataStore.change((change) => step(change, start))).value;
+      await clock.yield();
     }
   }
 
@@ -318,7 +320,7 @@ export class ContentDraft implements OwnDraft {
     if (this.#buffer !== undefined && this.#filled >= this.#options.storage.smallBytesMax) {
       await this.#storeBuffer(this.#buffer);
     }
-    await this.#stored();
+    await this.#awaitStore();
     await this.#options.writeBack.room();
   }
 

@@ -93,11 +93,10 @@ function ageOf(row: InodeRow): ObjectAge {
     etag !== '' &&
     btime !== undefined &&
     !(etag.endsWith('-1') && etag.startsWith(hex(btime.nanoseconds, 8)));
-  const sinceMs = !isNewInode
-    ? toMs(ctime)
-    : isDirectory(row.mode)
-      ? toMs(btime)
-      : Math.max(toMs(btime), Math.min(toMs(mtime), toMs(ctime)));
+  let sinceMs: number;
+  if (!isNewInode) sinceMs = toMs(ctime);
+  else if (isDirectory(row.mode)) sinceMs = toMs(btime);
+  else sinceMs = Math.max(toMs(btime), Math.min(toMs(mtime), toMs(ctime)));
   return { isCurrent, sinceMs, lockedUntilMs: hasOpenLock ? Infinity : row.lockedUntilMs, changed: ctime };
 }
 

@@ -96,7 +96,8 @@ export class KeyMover {
     if (triesAll) {
       for (const bucket of buckets.values()) await this.#moveRange(bucket, '', pastPrefix(''));
     }
-    for (const { parent, name } of triesAll || buckets.size === 0 ? [] : freed) {
+    if (triesAll || buckets.size === 0) return;
+    for (const { parent, name } of freed) {
       if (stopped()) return;
       const { value: place } = await metadataStore.change((change) =>
         placeOf(change, (ino) => buckets.get(ino), parent, name),

@@ -34,7 +34,7 @@ import type { Cause } from '../namespace/api/outbox.js';
 import type { ActiveInodes } from '../namespace/inodes/active-inodes.js';
 import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../namespace/transactions/lock-changes.js';
 import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
-import { type Directories, directory, grown } from '../namespace/tree/directories.js';
+import { type Directories, directory, changedDirectory } from '../namespace/tree/directories.js';
 import { addEntry, makeDirectory, newRow } from '../namespace/tree/entries.js';
 import { admitsOnly, directoriesUpTo, isOrdinaryPath, madePrivate } from '../namespace/tree/private-paths.js';
 import { restoreAccess } from '../namespace/tree/restored-access.js';
@@ -132,7 +132,8 @@ async function admitsWriters(tree: TreeReader, bucket: Ino, { parents }: Walk): 
   const isShared = (escaped.mode & 0o022) !== 0;
   if (!isShared && escaped.uid === 0) return true;
   // A user who reaches `.s3-keys` can search the bucket's directory.
-  for (const ino of parents.length === 1 ? parents : parents.slice(1)) {
+  const parentsToCheck = parents.length === 1 ? parents : parents.slice(1);
+  for (const ino of parentsToCheck) {
     const row = await tree.inode(ino);
     if (row === undefined) return false;
     const isAlike = row.gid === escaped.gid && (row.mode & escaped.mode & 0o077) === (escaped.mode & 0o077);
@@ -430,7 +431,7 @@ export class KeyTree {
       name,
       must(await change.dirent(row.parent, name), 'the caller has found the entry'),
     );
-    change.putInode(grown(await directory(change, row.parent), -1, -1, now));
+    change.putInode(changedDirectory(await directory(change, row.parent), -1, -1, now));
     await this.activeInodes.remove(change, changedInode(row, { ctime: now }));
   }
 
@@ -558,7 +559,7 @@ export class KeyTree {
     } else {
       const parent = must(parents.at(-1), 'a walk begins at the bucket');
       change.deleteDirent(parent, must(names.at(-1), 'a path has a name'), entry);
-      change.putInode(grown(await directory(change, parent), -1, 0, now));
+      change.putInode(changedDirectory(await directory(change, parent), -1, 0, now));
     }
   }
 

@@ -192,7 +192,7 @@ export class MountVersions {
       if ((before.flags & INODE_HIDDEN) !== 0) await this.#detach(change, before, row);
       else if (row.changes !== before.changes) await this.#overwritten(change, before, row, now);
     }
-    if (change.names.size > 0) await this.#renamed(change, now);
+    if (change.names.size > 0) await this.#handleRenames(change, now);
     for (const ino of unlinked) {
       const row = await change.inode(ino);
       if (row?.links === 0) await activeInodes.unlinked(change, row);
@@ -242,14 +242,12 @@ export class MountVersions {
 
   /** Every commit takes a new id, so that an id cannot denote other bytes after a crash has undone later commits. */
   async #becomesCurrent(at: KeyChange, row: InodeRow): Promise<void> {
-    at.change.putInode(
-      changedInode(withSoftRetention(row, at.bucket, at.change.clockWatch.retentionStartMs(at.now)), {
-        version: await this.#history.nextId(at),
-      }),
-    );
+    const retained = withSoftRetention(row, at.bucket, at.change.clockWatch.retentionStartMs(at.now));
+    const version = await this.#history.nextId(at);
+    at.change.putInode(changedInode(retained, { version }));
   }
 
-  async #renamed(change: MetadataTransaction, now: Time): Promise<void> {
+  async #handleRenames(change: MetadataTransaction, now: Time): Promise<void> {
     const names: Renamed[] = [];
     for (const { parent, name, row: after } of change.names.values()) {
       const before = await this.#options.metadataStore.dirent(parent, name);

@@ -324,7 +324,7 @@ export class Multipart implements api.MultipartUploads {
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
         return [summaryOf(key, row), endUpload(change, upload)] as const;
       });
-      await this.#ended(ended);
+      await this.#cleanUpParts(ended);
       return summary;
     } finally {
       await draft.close();
@@ -354,7 +354,7 @@ export class Multipart implements api.MultipartUploads {
       check?.(await this.usage(upload));
       return endUpload(change, upload);
     });
-    await this.#ended(ended);
+    await this.#cleanUpParts(ended);
   }
 
   /** Aborts some uploads of a bucket. Returns false if it had none. */
@@ -363,7 +363,7 @@ export class Multipart implements api.MultipartUploads {
       const uploads = (await change.scan(uploadRange(bucket.directory, UPLOAD_ROWS))).map(decodeUpload);
       return uploads.map((upload) => endUpload(change, upload));
     });
-    for (const id of ids) await this.#ended(id);
+    for (const id of ids) await this.#cleanUpParts(id);
     return ids.length > 0;
   }
 
@@ -371,7 +371,7 @@ export class Multipart implements api.MultipartUploads {
    * Waits until the parts are removed, so that their quota is free again. It does not fail, because the upload has
    * ended.
    */
-  async #ended(id: number): Promise<void> {
+  async #cleanUpParts(id: number): Promise<void> {
     await this.#options.tasks.finish(() => this.#removeParts(id));
   }
 

@@ -49,7 +49,7 @@ export class ObjectChanges implements ObjectChangeFeed {
    */
   isMountAway: () => boolean = () => false;
   readonly #options: ObjectChangesOptions;
-  /** The calls of `onOutdated` in progress. The requests in progress bound them. */
+  /** The calls of `onOutdated` in progress. Requests wait for them, so the set cannot grow without limit. */
   readonly #notifying = new Set<Promise<void>>();
 
   constructor(options: ObjectChangesOptions) {
@@ -66,11 +66,11 @@ export class ObjectChanges implements ObjectChangeFeed {
 
   /** @throws ObjectError NoSuchBucket if the bucket was deleted after the caller found it */
   checkBucket({ name, directory, owner }: Bucket): Bucket {
-    const now = this.#options.metadataStore.buckets.get(directory);
-    if (now?.name !== name || now.owner !== owner) {
+    const current = this.#options.metadataStore.buckets.get(directory);
+    if (current?.name !== name || current.owner !== owner) {
       throw new ObjectError('NoSuchBucket', `there is no bucket "${name}"`);
     }
-    return now;
+    return current;
   }
 
   /**
@@ -100,7 +100,9 @@ export class ObjectChanges implements ObjectChangeFeed {
     const listed = await list([span]);
     // Keys that have moved meanwhile may have been deleted here before the listing reached them.
     splitBuckets.check(this.checkBucket(bucket).directory, span, 'read');
-    return displacements === splitBuckets.displacements ? listed : this.listing(bucket, span, list);
+    // The listing may have missed a key that went into `.s3-keys` meanwhile, so it is then repeated.
+    if (displacements !== splitBuckets.displacements) return this.listing(bucket, span, list);
+    return listed;
   }
 
   /** Runs a transaction that may be the first to write a row of an optional feature. */
@@ -120,14 +122,18 @@ export class ObjectChanges implements ObjectChangeFeed {
 
   async run<T>(body: Body<T>): Promise<T> {
     return this.#options.activity.during(async () => {
-      // A change that adds data has waited for room already.
+      // Only the pace of deletions applies here, because a change that adds data has already waited for room.
       const pause = this.#options.space.paceDeletion();
       if (pause !== undefined) await pause;
       const progress = { hasRead: false };
       const value = await this.commit((change, now) => {
         progress.hasRead = true;
         return body(change, now);
-      }).catch((error: unknown) => (progress.hasRead ? this.refuse(error) : Promise.reject(asOperatingError(error))));
+      }).catch((error: unknown) => {
+        // Once the body has run, its error may depend on changes that are not durable yet.
+        if (progress.hasRead) return this.refuse(error);
+        return Promise.reject(asOperatingError(error));
+      });
       // A result may rest on earlier changes, as when a key is already deleted. The wait therefore covers those too.
       await this.settled();
       return value;
@@ -156,11 +162,12 @@ export class ObjectChanges implements ObjectChangeFeed {
     return value;
   }
 
-  /** Makes the kernel drop what no transaction has outdated. @throws OperatingError EBUSY, EIO */
+  /** Makes the kernel drop cached names and inodes, without a transaction. @throws OperatingError EBUSY, EIO */
   async outdate(outdated: Outdated): Promise<void> {
-    // The lock keeps this from coming between the two calls for a transaction.
+    // The lock keeps this from running between a transaction's `beforeCommit` and its `onOutdated`.
     const { told } = await this.#options.metadataStore.exclusively(() => {
       if (this.isMountAway()) throw mountAway();
+      // The promise is wrapped, so that the lock is not held until the kernel answers.
       return { told: this.onOutdated?.(outdated) };
     });
     await told;
@@ -171,7 +178,7 @@ export class ObjectChanges implements ObjectChangeFeed {
     await allEnded([this.#options.metadataStore.index.durable(), ...this.#notifying]);
   }
 
-  /** Throws a refusal once the state that it rests on is durable, as when a key exists already. */
+  /** Throws an error once all commits are durable. Otherwise a crash could undo its cause, such as an existing key. */
   async refuse(thrown: unknown): Promise<never> {
     const error = asOperatingError(thrown);
     await this.settled();

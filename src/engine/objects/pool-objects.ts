@@ -268,9 +268,8 @@ export class PoolObjects implements api.ObjectStore {
     sender?: api.Owner,
   ): Promise<void> {
     const { metadataStore } = this.#options;
-    const replaced = await (part === undefined
-      ? this.#replaced(bucket, key)
-      : this.uploads.inodeOfPart(bucket, key, part));
+    const replaced =
+      part === undefined ? await this.#replaced(bucket, key) : await this.uploads.inodeOfPart(bucket, key, part);
     // A key with a final slash may get a directory that exists.
     const inodes = part === undefined && !key.endsWith('/') ? 1 : 0;
     const added = (freed: InodeRow | undefined): [number, number] =>

@@ -192,7 +192,8 @@ export class VersionStore implements api.Versions {
         found.push({ ...summaryOf(key, current), version: version ?? 0, isMarker: false, isLatest: true });
       }
       const latest = current === undefined ? await newestOlder(index, directory, key) : undefined;
-      for (const row of versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit)) {
+      const olderRows = versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit);
+      for (const row of olderRows) {
         // An older version can become the current one again.
         mountVersions.shown(row);
         const shown = markerOf(row) ?? {

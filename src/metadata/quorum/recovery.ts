@@ -90,7 +90,7 @@ class Attempt {
       return names;
     });
     const others = await Promise.all((this.options.others ?? []).map((disk) => surveyVoter(disk).catch(ignoreFailure)));
-    const seen = [...surveyed.map((voter) => voter.value), ...others.flatMap((names) => names ?? [])];
+    const seen = [...surveyed.map((voter) => voter.value), ...others.filter((names) => names !== undefined)];
     this.highest = Math.max(0, ...seen.map(highestEpoch));
     this.#waitsFor = this.options.lineage?.conflict;
     if (this.#waitsFor !== undefined) return undefined;
@@ -243,7 +243,9 @@ class Attempt {
     return this.options.voters.map(({ number, disk }) => {
       const image = read.find((voter) => voter.number === number)?.image;
       const broken = image?.broken !== undefined || (disk !== undefined && image === undefined);
-      const state: VoterState = disk === undefined ? 'absent' : broken ? 'broken' : 'behind';
+      let state: VoterState = 'behind';
+      if (disk === undefined) state = 'absent';
+      else if (broken) state = 'broken';
       const reason =
         this.reasons.get(number) ?? (disk === undefined ? 'its disk is offline' : 'the pool has no majority');
       const replicaPosition = holders.get(number)?.point?.position ?? 0;

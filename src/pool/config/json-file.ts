@@ -151,14 +151,12 @@ class Scanner {
     const rest = this.#text.slice(this.#at, this.#at + 2);
     if (/^(#|\/[/*])/.test(rest)) this.#fail('JSON allows no comments');
     const point = `U+${(rest.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0')}`;
-    const character = rest.startsWith('"')
-      ? 'a double quote'
-      : /^[!-~]/.test(rest)
-        ? `"${rest.slice(0, 1)}"`
-        : `the character ${point}`;
-    this.#fail(
-      `expected ${what}, but found ${rest === '' ? 'the end of the file' : /^[\r\n]/.test(rest) ? 'the end of the line' : character}`,
-    );
+    let found = `the character ${point}`;
+    if (rest === '') found = 'the end of the file';
+    else if (/^[\r\n]/.test(rest)) found = 'the end of the line';
+    else if (rest.startsWith('"')) found = 'a double quote';
+    else if (/^[!-~]/.test(rest)) found = `"${rest.slice(0, 1)}"`;
+    this.#fail(`expected ${what}, but found ${found}`);
   }
 
   #fail(reason: string, offset = this.#at): never {

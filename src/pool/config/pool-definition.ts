@@ -319,7 +319,8 @@ export async function withConfigLock<T>(folders: Folders, action: () => Promise<
 
 async function takeLock(folder: NativeDirectory): Promise<void> {
   await prepareFile(join(folder.directory, LOCK_FILE));
-  for (const endMs = systemClock.monotonicMs() + DEFINITION_LOCK_MS; ; await systemClock.sleep(LOCK_POLL_MS)) {
+  const endMs = systemClock.monotonicMs() + DEFINITION_LOCK_MS;
+  for (;;) {
     try {
       await folder.lock();
       return;
@@ -335,6 +336,7 @@ async function takeLock(folder: NativeDirectory): Promise<void> {
         });
       }
     }
+    await systemClock.sleep(LOCK_POLL_MS);
   }
 }
 

@@ -272,7 +272,8 @@ export const settingKeys: readonly SettingKey[] = [
       const word = plainText(text).toLowerCase();
       const ms =
         durationMs(new Map(Object.entries({ daily: '1d', weekly: '7d', monthly: '30d' })).get(word) ?? text) ?? 0;
-      return checked(this, text, word === 'off' ? 0 : ms > 0 ? ms : undefined);
+      if (word === 'off') return checked(this, text, 0);
+      return checked(this, text, ms > 0 ? ms : undefined);
     },
     format: ({ scrubIntervalMs }) => (scrubIntervalMs === 0 ? 'off' : `${scrubIntervalMs / DAY_MS}d`),
   },
@@ -298,7 +299,8 @@ export const settingKeys: readonly SettingKey[] = [
     live: true,
     parse(text) {
       const ms = durationMs(text) ?? 0;
-      return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : ms > 0 ? ms / DAY_MS : undefined);
+      if (plainText(text).toLowerCase() === 'off') return checked(this, text, 0);
+      return checked(this, text, ms > 0 ? ms / DAY_MS : undefined);
     },
     format: ({ uploadExpiryDays }) => (uploadExpiryDays === 0 ? 'off' : `${uploadExpiryDays}d`),
   },

@@ -225,8 +225,10 @@ export class CheckJob {
       if (folder !== undefined && name !== undefined) {
         return { ...finding, paths: [folder === '' ? name : `${folder}/${name}`] };
       }
-      const of = ino !== undefined ? [{ path: paths.get(ino) }] : blob !== undefined ? (files.get(blob) ?? []) : [];
-      return { ...finding, paths: of.flatMap(({ path }) => path ?? []) };
+      let affected: readonly { readonly path?: string | null | undefined }[] = [];
+      if (ino !== undefined) affected = [{ path: paths.get(ino) }];
+      else if (blob !== undefined) affected = files.get(blob) ?? [];
+      return { ...finding, paths: affected.map(({ path }) => path).filter((path) => typeof path === 'string') };
     });
   }
 }

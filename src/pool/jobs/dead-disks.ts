@@ -1,6 +1,6 @@
 /**
- * Has the shards and the vote of a dead disk rebuilt on the others, without a command (I19). A disk is dead once it has
- * taken no writes for `rebuild-after`, unless the operator has taken it offline.
+ * Starts rebuilding the shards and the vote of a dead disk on the others, without a command (I19). A disk is dead once
+ * it has taken no writes for `rebuild-after`, unless the operator has taken it offline.
  *
  *   in use ──goes away──▶ waiting ──rebuild-after──▶ rebuilding ──no shard is left on it──▶ rebuilt
  *                                        └──▶ blocked ◀──┘ too few disks, or too little room
@@ -165,7 +165,9 @@ export class DeadDisks implements DeadShards {
     const hasShard = (disk: DiskNumber): boolean =>
       scene.isWritable(disk) && location.shards.some((place) => place.disk === disk);
     const withRoom = { ...scene, isWritable: (disk: DiskNumber) => hasShard(disk) || (roomBytes.get(disk) ?? 0) > 0 };
-    const dead = this.shardsOf(location).flatMap((shard) => location.shards[shard]?.disk ?? []);
+    const dead = this.shardsOf(location)
+      .map((shard) => location.shards[shard]?.disk)
+      .filter((disk) => disk !== undefined);
     return dead.every((disk) => rebuildObstacles(withRoom, disk).every((each) => each.name !== name));
   }
 
@@ -325,9 +327,11 @@ export class DeadDisks implements DeadShards {
   async #measure({ disks }: CountedContents): Promise<DiskUse> {
     const { storage, namespace } = this.#options;
     const reclaimableBytes = new Map<string, number>();
-    for (const { name, number } of namespace.gate.undecided ? [] : namespace.classes.defined.all()) {
-      const { sparseDiskBytes, keptDiskBytes } = await namespace.space.totalsOf(number);
-      reclaimableBytes.set(name, sparseDiskBytes + keptDiskBytes);
+    if (!namespace.gate.undecided) {
+      for (const { name, number } of namespace.classes.defined.all()) {
+        const { sparseDiskBytes, keptDiskBytes } = await namespace.space.totalsOf(number);
+        reclaimableBytes.set(name, sparseDiskBytes + keptDiskBytes);
+      }
     }
     await storage.capacity();
     return { shardBytes: this.#bytesByClass(disks), roomBytes: storage.roomBytes(), reclaimableBytes };

@@ -102,7 +102,8 @@ export class DiskContents {
       });
     }
     if (this.#counting !== undefined) {
-      await (waits ? this.#counting : within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#counting));
+      if (waits) await this.#counting;
+      else await within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#counting);
     }
     return this.#withPlaced;
   }

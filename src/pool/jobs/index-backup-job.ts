@@ -151,7 +151,10 @@ export class BackupJobs {
     const there = this.#options.diskSet
       .members()
       .filter((each) => takesWrites(each) && each.member.role === 'data' && each.member.state === 'active');
-    return there.sort((a, b) => Number(a.member.voter) - Number(b.member.voter)).flatMap(({ disk }) => disk ?? []);
+    return there
+      .sort((a, b) => Number(a.member.voter) - Number(b.member.voter))
+      .map(({ disk }) => disk)
+      .filter((disk) => disk !== undefined);
   }
 
   /** The number of copies that a backup can have now. */
@@ -165,7 +168,10 @@ export class BackupJobs {
    */
   async lacksCopies(): Promise<boolean> {
     const { diskSet, clock } = this.#options;
-    const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
+    const disks = diskSet
+      .members()
+      .map(({ disk }) => disk)
+      .filter((disk) => disk !== undefined);
     const copies = await backupCopies(disks, clock.now().seconds, this.cipher);
     const [newest] = copies;
     const active = this.#candidates();

@@ -97,7 +97,7 @@ export class IndexBackupRenewal {
     return this.#lock.enqueue(async () => ((await this.#cover()) ? undefined : this.failure));
   }
 
-  /** Has the copies of the newest backup counted again, because a disk has died. */
+  /** Requests a new count of the copies of the newest backup, because a disk has died. */
   recount(): void {
     this.#counted = undefined;
   }

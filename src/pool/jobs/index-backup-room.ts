@@ -46,7 +46,11 @@ export class IndexBackupRoom {
   async #newestBytes(): Promise<number> {
     const { diskSet, clock } = this.options;
     let largestBytes = 0;
-    for (const disk of diskSet.members().flatMap((member) => member.disk ?? [])) {
+    const onlineDisks = diskSet
+      .members()
+      .map((member) => member.disk)
+      .filter((disk) => disk !== undefined);
+    for (const disk of onlineDisks) {
       const [newest] = (await listBackups(disk, clock.now().seconds).catch(ignoreFailure)) ?? [];
       const bytes = newest && (await backupBytes(disk, newest.name).catch(ignoreFailure));
       largestBytes = Math.max(largestBytes, bytes ?? 0);

@@ -231,13 +231,18 @@ export class JobRunner {
       done: 'idle',
       cancelled: 'idle',
     } as const;
-    return this.all().map(({ kind, state, message }) => ({
-      name: `job/${kind === 'snapshot' ? 'index-backup' : kind}`,
-      what: 'a job',
-      state: states[state],
-      succeededAt: this.history(kind).find(({ outcome }) => outcome === 'done')?.finishedAt,
-      reason: state === 'failed' ? (message ?? '') : states[state] === 'held' ? `the job is ${state}` : undefined,
-    }));
+    return this.all().map(({ kind, state, message }) => {
+      let reason: string | undefined;
+      if (state === 'failed') reason = message ?? '';
+      else if (states[state] === 'held') reason = `the job is ${state}`;
+      return {
+        name: `job/${kind === 'snapshot' ? 'index-backup' : kind}`,
+        what: 'a job',
+        state: states[state],
+        succeededAt: this.history(kind).find(({ outcome }) => outcome === 'done')?.finishedAt,
+        reason,
+      };
+    });
   }
 
   /** Newest first. */

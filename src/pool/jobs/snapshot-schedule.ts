@@ -61,7 +61,8 @@ export function formatSchedule(schedule: Schedule): string {
 /** @throws DecodeError */
 export function parseSchedule(text: string): Schedule {
   const schedule = { ...NO_SCHEDULE };
-  for (const word of text === '' ? [] : text.split(' ')) {
+  if (text === '') return schedule;
+  for (const word of text.split(' ')) {
     const [, name, count] = /^(\w+)=(\d{1,9})$/.exec(word) ?? [];
     const period = PERIODS.find((each) => each === name);
     if (period === undefined) throw new DecodeError('the stored schedule is damaged, or a newer release wrote it');

@@ -190,7 +190,8 @@ export class LifecycleService {
     const { startMs } = this.#clockWatch;
     if (doubt !== undefined && dryRun === undefined) throw doubt;
     const pass = { nowMs, startMs, uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
-    const step = await (await loadRules()).applyRules(store, bucket, pass, cursor);
+    const { applyRules } = await loadRules();
+    const step = await applyRules(store, bucket, pass, cursor);
     if (dryRun === undefined) {
       for (const action of step.actions) record(action);
     }

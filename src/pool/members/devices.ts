@@ -32,7 +32,8 @@ async function disksByDevice<T extends PlacedDisk>(disks: readonly T[], sysfs: s
   for (const fileSystem of new Set(disks.flatMap((disk) => (isStore(disk) ? [] : (disk.fileSystem ?? []))))) {
     const sharers = disks.filter((disk) => disk.fileSystem === fileSystem);
     const devices = await physicalDevices(fileSystem, sysfs);
-    for (const device of devices.length > 0 ? devices : [fileSystem]) {
+    const groupNames = devices.length > 0 ? devices : [fileSystem];
+    for (const device of groupNames) {
       groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
     }
   }
@@ -83,7 +84,8 @@ export async function sharedDeviceWarnings(
 /** Returns the names of the whole devices that hold a file system, or nothing if the kernel does not report them. */
 export async function physicalDevices(fileSystem: string, sysfs: string): Promise<string[]> {
   if (fileSystem.startsWith(BTRFS_PREFIX)) {
-    return devicesBelow(await entries(join(sysfs, 'fs/btrfs', fileSystem.slice(BTRFS_PREFIX.length), 'devices')), 0);
+    const folder = join(sysfs, 'fs/btrfs', fileSystem.slice(BTRFS_PREFIX.length), 'devices');
+    return devicesBelow(await entries(folder), 0);
   }
   if (!/^\d+$/.test(fileSystem)) return [];
   const device = Number(fileSystem);
@@ -97,14 +99,16 @@ export async function physicalDevices(fileSystem: string, sysfs: string): Promis
 
 /** Follows partitions to their device, and device-mapper and md devices to the devices that they are made of. */
 async function devicesBelow(links: readonly string[], depth: number): Promise<string[]> {
+  if (depth >= STACK_DEPTH_MAX) return [];
   const found = new Set<string>();
-  for (const link of depth < STACK_DEPTH_MAX ? links : []) {
+  for (const link of links) {
     const node = await realpath(link).catch(ignoreFailure);
     if (node === undefined) continue;
     const isPartition = await access(join(node, 'partition')).then(() => true, orElse(false));
     const whole = isPartition ? dirname(node) : node;
     const lower = await devicesBelow(await entries(join(whole, 'slaves')), depth + 1);
-    for (const name of lower.length > 0 ? lower : [basename(whole)]) found.add(name);
+    if (lower.length === 0) found.add(basename(whole));
+    for (const name of lower) found.add(name);
   }
   return [...found];
 }

@@ -63,11 +63,9 @@ export function checkPlacement(before: Membership, { group, chooses, isIn, share
   const disks = new FailureDomains(after.members, shared);
   const isWeaker = (domains: FailureDomains): boolean =>
     domains.survived([indexSpread(after)]) < domains.survived([indexSpread(before)]);
-  const cause = isWeaker(disks)
-    ? 'device'
-    : isWeaker(disks.withZones()) || after.members.some(isOutside)
-      ? 'zone'
-      : undefined;
+  let cause: 'device' | 'zone' | undefined;
+  if (isWeaker(disks)) cause = 'device';
+  else if (isWeaker(disks.withZones()) || after.members.some(isOutside)) cause = 'zone';
   if (cause !== undefined) {
     refuse(
       'EINVAL',

@@ -181,7 +181,8 @@ export class MembershipChanger {
       if (role === 'witness') {
         throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`);
       }
-      const next: MemberState = state === 'active' ? (this.#canBeRead(old) ? 'draining' : 'failed') : state;
+      let next: MemberState = state;
+      if (state === 'active') next = this.#canBeRead(old) ? 'draining' : 'failed';
       if (next === 'failed' && !force) await this.#refuseLoss(old);
       const member = this.#newMember({ ...disk, zone: disk.zone ?? zone });
       const after = [...members.map((each) => (each.number === old ? { ...each, state: next } : each)), member];

@@ -80,7 +80,8 @@ export async function listOwn(root: OpenPlace, layout: Layout): Promise<Listing>
 export async function removeRegular(root: OpenPlace, path: string): Promise<boolean> {
   try {
     // Opening checks the type first, and refuses all but regular files.
-    await (await root.open(path)).close();
+    const opened = await root.open(path);
+    await opened.close();
     await root.unlink(path);
   } catch (error) {
     if (OTHER_TYPE.has(asOperatingError(error).code)) return false;

@@ -43,7 +43,9 @@ async function deniedOn(directory: string): Promise<string | undefined> {
   try {
     const { files, others } = await listOwn(disk, DISK_LAYOUT);
     for (const path of [...others.filter((name) => name.startsWith('ostraka.')), ...files]) {
-      if (!path.startsWith('segments/')) await (await disk.open(path)).close();
+      if (path.startsWith('segments/')) continue;
+      const file = await disk.open(path);
+      await file.close();
     }
     return undefined;
   } catch (thrown) {

@@ -288,7 +288,10 @@ export class Recovery {
     this.#options.progress('Looking for the newest index backup on the disks…');
     const diskSet = await this.#disks.open(await this.#disks.membership());
     try {
-      const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
+      const disks = diskSet
+        .members()
+        .map(({ disk }) => disk)
+        .filter((disk) => disk !== undefined);
       return await use(
         await backupCopies(disks, this.#environment.clock.now().seconds, cipherFor('export', this.#environment)),
       );

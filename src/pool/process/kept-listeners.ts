@@ -31,7 +31,8 @@ export class KeptListeners {
   constructor(env: NodeJS.ProcessEnv = {}) {
     const list = v.safeParse(listSchema, env[LISTENERS]);
     Reflect.deleteProperty(env, LISTENERS);
-    for (const [name, descriptor] of list.success ? list.output : []) {
+    if (!list.success) return;
+    for (const [name, descriptor] of list.output) {
       if (nativeIo().adoptListener(descriptor) >= 0) this.keep(name, descriptor);
     }
   }

@@ -245,7 +245,8 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   await ensureFolder(folders.state, false).catch(unlessDiskRefuses);
   const logPath = logsToFile ? poolPaths(folders, pool).log : undefined;
   const log = logPath === undefined ? undefined : await openLog(logPath, options.progress);
-  const output = log?.fd ?? (logsToFile ? 'ignore' : options.logsToOutput === true ? STANDARD_OUTPUT : 'inherit');
+  const ownOutput = options.logsToOutput === true ? STANDARD_OUTPUT : 'inherit';
+  const output = log?.fd ?? (logsToFile ? 'ignore' : ownOutput);
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its
   // threads. It needs privilege, and is skipped without it.
   nativeIo().setIoFlusher();

@@ -5,4 +5,5 @@
 import { writeSync } from 'node:fs';
 import { allowedMemoryBytes, heapOption, systemMemoryBytes } from '../config/memory.js';
 
-writeSync(1, heapOption(allowedMemoryBytes(await systemMemoryBytes())));
+const allowedBytes = allowedMemoryBytes(await systemMemoryBytes());
+writeSync(1, heapOption(allowedBytes));

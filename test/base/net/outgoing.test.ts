@@ -49,7 +49,9 @@ const serve: RequestListener = (request, response) =>
   void readBody(request).then((body) => {
     served++;
     response.writeContinue();
-    response.setHeader('etag', '"e"').end(body.includes('AssumeRole') ? ROLE : request.method === 'PUT' ? '' : '{}');
+    response.setHeader('etag', '"e"');
+    if (body.includes('AssumeRole')) response.end(ROLE);
+    else response.end(request.method === 'PUT' ? '' : '{}');
   });
 const plainPort = await listen(t, createServer(serve));
 const systemPort = await listen(t, createSecureServer(system, serve));

@@ -56,7 +56,9 @@ t.test(
       const { code, stdout } = await run(ANALYZE, ['calendar', `--base-time=@${NOW_MS / 1000}`, '--', text], {
         mayFail: true,
       });
-      const theirs = code !== 0 ? 'invalid' : stdout.includes('never') ? 'never' : 'valid';
+      let theirs = 'valid';
+      if (code !== 0) theirs = 'invalid';
+      else if (stdout.includes('never')) theirs = 'never';
       seen.add(theirs);
       if (checkCalendar(text, NOW_MS) !== theirs) different.push(`${text} is ${theirs}`);
     }

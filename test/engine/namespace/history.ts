@@ -263,7 +263,10 @@ export class History {
     if (source !== undefined && this.#isBelow(to.directory.ino, from.ino)) return 'EINVAL';
     if (exchange) return target !== undefined && this.#isBelow(from.directory.ino, target.ino) ? 'EINVAL' : 'none';
     if (to.ino === undefined) return 'none';
-    if (target !== undefined) return source === undefined ? 'EISDIR' : target.entries.size > 0 ? 'ENOTEMPTY' : 'none';
+    if (target !== undefined) {
+      if (source === undefined) return 'EISDIR';
+      return target.entries.size > 0 ? 'ENOTEMPTY' : 'none';
+    }
     return source === undefined ? 'none' : 'ENOTDIR';
   }
 
@@ -308,7 +311,9 @@ export class History {
     const file = this.#pick([...this.files.values()]);
     const { directory, name, ino } = this.#place();
     if (file === undefined) return;
-    const expected = file.links === 0 ? 'ENOENT' : ino !== undefined ? 'EEXIST' : 'none';
+    let expected = 'none';
+    if (file.links === 0) expected = 'ENOENT';
+    else if (ino !== undefined) expected = 'EEXIST';
     const result = await codeOf(() => this.#pool.namespace.link(file.ino, directory.ino, name, root));
     if (this.#quotas && expected === 'none' && result === 'EXDEV') return;
     assert.equal(result, expected);
@@ -328,8 +333,10 @@ export class History {
   async #rmdir(): Promise<void> {
     const { directory, name, ino } = this.#place();
     const found = ino === undefined ? undefined : this.directories.get(ino);
-    const expected =
-      ino === undefined ? 'ENOENT' : found === undefined ? 'ENOTDIR' : found.entries.size > 0 ? 'ENOTEMPTY' : 'none';
+    let expected = 'none';
+    if (ino === undefined) expected = 'ENOENT';
+    else if (found === undefined) expected = 'ENOTDIR';
+    else if (found.entries.size > 0) expected = 'ENOTEMPTY';
     assert.equal(await codeOf(() => this.#pool.namespace.rmdir(directory.ino, name, root)), expected);
     if (expected !== 'none' || found === undefined) return;
     this.directories.delete(found.ino);

@@ -151,7 +151,8 @@ function wanted(call: PathCall, kind: Kind, who: Who): string {
   const row = TABLE[call.name]?.[kind];
   if (row === undefined) throw new Error(`no expectation of ${call.name} on a ${kind}`);
   const { owner, root = owner, other = owner } = row;
-  return who === ALICE ? owner : who === ROOT ? root : other;
+  if (who === ALICE) return owner;
+  return who === ROOT ? root : other;
 }
 
 export const kinds: readonly Family[] = [
@@ -160,7 +161,9 @@ export const kinds: readonly Family[] = [
       for (const kind of KINDS) {
         for (const who of [ALICE, ROOT, BOB]) {
           const want = wanted(call, kind, who);
-          const role = who === ALICE ? 'the owner' : who === BOB ? 'another user' : 'root';
+          let role = 'root';
+          if (who === ALICE) role = 'the owner';
+          else if (who === BOB) role = 'another user';
           add(`${call.name} on a ${kind} by ${role}: ${want}`, async (s) => {
             await s.kind(kind, 'x', ALICE);
             await s.kind('file', OTHER, ALICE);

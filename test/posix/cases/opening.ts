@@ -154,7 +154,8 @@ const descriptors = family('what a descriptor is good for', (add) => {
       ['O_RDWR', c.O_RDWR],
     ] as const) {
       const may = needs === 'either' || flags === c.O_RDWR || (needs === 'read') === (flags === c.O_RDONLY);
-      const want = may ? 'ok' : name === 'ftruncate' ? 'EINVAL' : 'EBADF';
+      const refusal = name === 'ftruncate' ? 'EINVAL' : 'EBADF';
+      const want = may ? 'ok' : refusal;
       add(`${name} by ${how}: ${want}`, async (s) => {
         await s.file('f');
         const fd = await s.value(s.root.open('f', flags));

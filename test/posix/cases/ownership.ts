@@ -144,12 +144,11 @@ export const ownership: readonly Family[] = [
           for (const path of ['f', 'l']) await s.expect(s.root.chown(path, ALICE.uid, STAFF, c.AT_SYMLINK_NOFOLLOW), 0);
           const user = s.user(who);
           const fd = await s.value(user.open('f', c.O_RDONLY));
-          const call = (): Promise<Answer> =>
-            way === 'chown'
-              ? user.chown('l', uid, gid)
-              : way === 'fchown'
-                ? user.fchown(fd, uid, gid)
-                : user.chown('l', uid, gid, c.AT_SYMLINK_NOFOLLOW);
+          const call = (): Promise<Answer> => {
+            if (way === 'chown') return user.chown('l', uid, gid);
+            if (way === 'fchown') return user.fchown(fd, uid, gid);
+            return user.chown('l', uid, gid, c.AT_SYMLINK_NOFOLLOW);
+          };
           if (want !== 'ok') {
             await s.refused(call, want);
             return;

@@ -124,7 +124,8 @@ export const permissions: readonly Family[] = [
       for (const { name, use, needs } of FILE_USES) {
         const executes = (needs & 1) !== 0;
         const permitted = !executes || (mode & 0o111) !== 0;
-        const want = permitted ? (name === 'execve' ? 'ENOEXEC' : 'ok') : 'EACCES';
+        const ifPermitted = name === 'execve' ? 'ENOEXEC' : 'ok';
+        const want = permitted ? ifPermitted : 'EACCES';
         add(`${name} with mode ${mode.toString(8)} by root: ${want}`, async (s) => {
           await makeFile(s, mode, { owner: ALICE.uid, group: STRANGERS });
           await s.expect(use(s.root), want);

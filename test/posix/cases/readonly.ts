@@ -40,7 +40,8 @@ export const readOnly = family('a read-only mount', (add) => {
     for (const { name, call, changes, last, short } of PATH_CALLS) {
       if (!changes || short === true || name === 'rmdir' || name === 'removexattr' || name === 'lremovexattr') continue;
       if (who === ALICE && name.includes('another owner')) continue;
-      const path = name === 'open O_TMPFILE' ? '.' : last === 'there' ? 'x' : 'new';
+      const file = last === 'there' ? 'x' : 'new';
+      const path = name === 'open O_TMPFILE' ? '.' : file;
       add(`${name} by ${who.name}: EROFS`, async (s) => {
         await s.refused(() => call(s.user(who), path), 'EROFS');
       });

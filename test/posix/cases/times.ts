@@ -394,7 +394,8 @@ const rights = family('utimensat: permissions', (add) => {
       [BOB, 0o644],
       [BOB, 0o600],
     ] as const) {
-      const want = who !== BOB ? 'ok' : mode === 0o646 ? writers : others;
+      const forBob = mode === 0o646 ? writers : others;
+      const want = who === BOB ? forBob : 'ok';
       add(`${about} by ${who.name}, alice's file with mode ${mode.toString(8)}: ${want}`, async (s) => {
         await s.file('f', 'x', s.alice, 0o600);
         await s.expect(s.root.chmod('f', mode), 0);

@@ -102,7 +102,9 @@ export class NameOperations extends Session {
 
   protected async unlink(random: Random): Promise<void> {
     const { directory, name, ino } = this.place(random);
-    const expected = ino === undefined ? 'ENOENT' : this.names.tree.isDirectory(ino) ? 'EISDIR' : 'none';
+    let expected = 'none';
+    if (ino === undefined) expected = 'ENOENT';
+    else if (this.names.tree.isDirectory(ino)) expected = 'EISDIR';
     const done = await this.change(
       `unlink ${name}`,
       expected,
@@ -137,7 +139,10 @@ export class NameOperations extends Session {
       return target !== undefined && tree.isBelow(from.directory, must(to.ino, 'checked')) ? 'EINVAL' : 'none';
     }
     if (to.ino === undefined) return 'none';
-    if (target !== undefined) return !tree.isDirectory(from.ino) ? 'EISDIR' : target.size > 0 ? 'ENOTEMPTY' : 'none';
+    if (target !== undefined) {
+      if (!tree.isDirectory(from.ino)) return 'EISDIR';
+      return target.size > 0 ? 'ENOTEMPTY' : 'none';
+    }
     return tree.isDirectory(from.ino) ? 'ENOTDIR' : 'none';
   }
 
@@ -173,9 +178,12 @@ export class NameOperations extends Session {
     if (file === undefined) return;
     const gone = this.names.tree.links(file.ino) === 0 && !file.linkable;
     const { version } = file;
+    let expected = 'none';
+    if (gone) expected = 'ENOENT';
+    else if (ino !== undefined) expected = 'EEXIST';
     const done = await this.change(
       `link ${name}`,
-      gone ? 'ENOENT' : ino === undefined ? 'none' : 'EEXIST',
+      expected,
       (tree) => tree.entries(directory).set(name, file.ino),
       () => this.namespace.link(file.ino, directory, name),
     );
@@ -232,14 +240,10 @@ export class NameOperations extends Session {
   protected async rmdir(random: Random): Promise<void> {
     const { directory, name, ino } = this.place(random);
     const { tree } = this.names;
-    const expected =
-      ino === undefined
-        ? 'ENOENT'
-        : !tree.isDirectory(ino)
-          ? 'ENOTDIR'
-          : tree.entries(ino).size > 0
-            ? 'ENOTEMPTY'
-            : 'none';
+    let expected = 'none';
+    if (ino === undefined) expected = 'ENOENT';
+    else if (!tree.isDirectory(ino)) expected = 'ENOTDIR';
+    else if (tree.entries(ino).size > 0) expected = 'ENOTEMPTY';
     await this.change(
       `rmdir ${name}`,
       expected,

@@ -38,8 +38,10 @@ function withTransactions(members: (change: MetadataTransaction) => Partial<Meta
 
 /** Saves no row of this table. */
 function forgetting(table: number): Mutation {
-  const isSaved = (key: Uint8Array): boolean =>
-    (key[0] === TABLES.savedRow ? key[1] : key[0] === TABLES.change ? key[2 + (key[1] ?? 0)] : 0) === table;
+  const isSaved = (key: Uint8Array): boolean => {
+    if (key[0] === TABLES.savedRow) return key[1] === table;
+    return key[0] === TABLES.change && key[2 + (key[1] ?? 0)] === table;
+  };
   return {
     index: (index) =>
       over(index, {

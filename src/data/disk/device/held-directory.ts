@@ -139,7 +139,10 @@ export class HeldDirectory {
     return this.withFile(path, 'read', async (file) => {
       const pieces: Buffer[] = [];
       const readRange = async (start: number, end: number, [step, ...finer]: readonly number[]): Promise<void> => {
-        if (step === undefined) return void pieces.push(Buffer.alloc(end - start));
+        if (step === undefined) {
+          pieces.push(Buffer.alloc(end - start));
+          return;
+        }
         for (let at = start, next = 0; at < end; at = next) {
           next = Math.min(end, at - (at % step) + step);
           try {
@@ -185,7 +188,10 @@ export class HeldDirectory {
       }).catch(note);
     if (this.#probed !== undefined && (await reads(this.#probed))) return;
     for (const name of (await this.names('').catch(note))?.slice(0, PROBES_MAX) ?? []) {
-      if (await reads(name)) return void (this.#probed = name);
+      if (await reads(name)) {
+        this.#probed = name;
+        return;
+      }
     }
     this.#throwIfEnded();
     if (failures.some(isUnreadable)) throw this.#gone('cannot be read, and may have been unplugged');

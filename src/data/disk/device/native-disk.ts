@@ -150,12 +150,8 @@ export class NativeDirectory {
   /** Counts a shard record that a stripe call could not read or write, and returns its error. `errno` is positive. */
   stripeFailure(errno: number, action: 'read' | 'write', path: string): OperatingError {
     const mismatch = errno === constants.errno.EBADMSG || errno === constants.errno.ENODATA;
-    return this.failure(
-      -errno,
-      `${action} a shard record of`,
-      path,
-      mismatch ? 'checksumErrors' : action === 'read' ? 'readErrors' : 'writeErrors',
-    );
+    const ioCounter = action === 'read' ? 'readErrors' : 'writeErrors';
+    return this.failure(-errno, `${action} a shard record of`, path, mismatch ? 'checksumErrors' : ioCounter);
   }
 
   /**

@@ -33,7 +33,10 @@ function split(key: string): [folder: string, name: string] {
  * run.
  */
 async function sortInto(sorted: string[], names: readonly string[], clock: Clock, depth = 0): Promise<void> {
-  if (names.length <= STEP_NAMES) return void sorted.push(...names.filter((name) => !NO_OBJECT.test(name)).sort());
+  if (names.length <= STEP_NAMES) {
+    sorted.push(...names.filter((name) => !NO_OBJECT.test(name)).sort());
+    return;
+  }
   const groups = new Map<string, string[]>();
   for (const [index, name] of names.entries()) {
     const character = name.charAt(depth);

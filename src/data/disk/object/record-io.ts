@@ -57,7 +57,8 @@ export async function writeRecord(record: ShardRecord, content: Buffer): Promise
     return new OperatingError('EILSEQ', 'the shard does not match its digest');
   }
   try {
-    await (file instanceof SegmentFile ? file.put(offset, content) : file.write(offset, [content]));
+    if (file instanceof SegmentFile) await file.put(offset, content);
+    else await file.write(offset, [content]);
     return undefined;
   } catch (thrown) {
     return asOperatingError(thrown, { disk: file.disk.directory });

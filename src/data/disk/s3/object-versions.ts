@@ -140,7 +140,10 @@ export class ObjectVersions implements Versions {
     const { Mode = mode, RetainUntilDate: until } =
       (present instanceof OperatingError ? undefined : present.Retention) ?? {};
     if (until !== undefined && until >= RetainUntilDate) return;
-    if (Mode !== mode) return void (await put(Mode));
+    if (Mode !== mode) {
+      await put(Mode);
+      return;
+    }
     throw new OperatingError(refused.code, `the retention of an object cannot be extended: ${refused.message}`, {
       disk: this.place.address,
       path: key,

@@ -162,7 +162,7 @@ export class Requests {
         bytesInFlight -= bytes;
         cancelTimer();
         signal?.removeEventListener('abort', onAbort);
-        if ('value' in outcome) this.#succeeded(startMs, bytes);
+        if ('value' in outcome) this.#noteSuccess(startMs, bytes);
         else if (isAnswer(outcome.error)) this.#aliveMs = clock.monotonicMs();
         resolve(outcome);
       };
@@ -242,7 +242,7 @@ export class Requests {
     cancel();
     this.#isPinging = false;
     if (failure === undefined) {
-      this.#succeeded(startMs, 0);
+      this.#noteSuccess(startMs, 0);
     } else if (isAnswer(failure)) {
       this.#aliveMs = clock.monotonicMs();
     } else if (this.#aliveMs < startMs) {
@@ -251,7 +251,7 @@ export class Requests {
     }
   }
 
-  #succeeded(startMs: number, bytes: number): void {
+  #noteSuccess(startMs: number, bytes: number): void {
     const nowMs = this.#options.clock.monotonicMs();
     this.#aliveMs = nowMs;
     if (bytes < limits.CONTINUE_BYTES_MIN) {

@@ -33,7 +33,10 @@ export class UploadBody extends Readable {
   override _read(): void {
     this.#attempt.sent();
     const piece = this.#attempt.signal.aborted ? undefined : this.#pieces.shift();
-    if (piece === undefined || this.#pace === undefined) return void this.push(piece ?? null);
+    if (piece === undefined || this.#pace === undefined) {
+      this.push(piece ?? null);
+      return;
+    }
     this.#pace(piece.length)
       .catch(ignoreFailure)
       .then(() => this.push(this.#attempt.signal.aborted ? null : piece), ignoreFailure);

@@ -35,8 +35,9 @@ export function isEncrypted({ codec }: Pick<Location, 'codec'>): boolean {
 
 /** Returns the parameters of an encoding. The salt is empty without encryption, and the table without compression. */
 export function encodeParameters(salt: Uint8Array, chunkBytes: number, table: Uint8Array): Uint8Array {
+  const encoded = Buffer.concat([salt, Uint8Array.of(Math.log2(chunkBytes)), table]);
   // A slice of Node's shared buffer would keep all of it alive for as long as the location is cached.
-  return Uint8Array.from(Buffer.concat([salt, Uint8Array.of(Math.log2(chunkBytes)), table]));
+  return Uint8Array.from(encoded);
 }
 
 /** A blob's stored bytes or its encoding are wrong, as opposed to unreadable. */

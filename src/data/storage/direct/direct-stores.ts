@@ -239,12 +239,9 @@ export class DirectStores {
     const disk = this.#disks.get(name) ?? open();
     this.#disks.set(name, disk);
     try {
-      return shardRecord(
-        pool,
-        location,
-        shard,
-        await (await disk).open(segmentPath(placeOf(location, shard).segment), { write: true }),
-      );
+      const openDisk = await disk;
+      const file = await openDisk.open(segmentPath(placeOf(location, shard).segment), { write: true });
+      return shardRecord(pool, location, shard, file);
     } catch (error) {
       this.#disks.delete(name);
       this.#avoid(address, asOperatingError(error).message);

@@ -2,7 +2,7 @@
  * The owner's side of direct transfers. It places a new blob as any other, and leases the places to the sender for the
  * length of one call. A failure there says nothing about a store, so it only ends the write.
  */
-import type { BlobId } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId } from '../../../base/data/ids.js';
 import { contentBytesOf, type Location } from '../../../base/data/location.js';
 import { allSettled, refuse } from '../../../base/errors.js';
 import { ObjectDisk } from '../../disk/object/object-disk.js';
@@ -84,7 +84,9 @@ export async function storeFrom(
 export function sourceOf(pool: Pool, location: Location, bytes: number): BlobSource | undefined {
   const { keys, poolId, diskSet } = pool.options;
   if (location.digests === undefined || isEncrypted(location) !== (keys !== undefined)) return undefined;
-  const disks = location.shards.map(({ disk }) => (disk === 0 || pool.isSlow(disk) ? undefined : diskSet.disk(disk)));
+  const disks = location.shards.map(({ disk }) =>
+    disk === NO_DISK || pool.isSlow(disk) ? undefined : diskSet.disk(disk),
+  );
   const stores = disks.map((disk) => (disk instanceof ObjectDisk ? disk : undefined));
   const used = stores.filter((store) => store !== undefined).slice(0, location.k);
   if (used.length < location.k) return undefined;

@@ -2,7 +2,7 @@
  * The code and the disks of each storage class, as the namespace last reported them. Class 0 has the pool's code unless
  * it is listed.
  */
-import type { DiskNumber } from '../../../base/data/ids.js';
+import { NO_DISK, type DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { ClassLayout } from '../api/storage.js';
 
@@ -38,6 +38,6 @@ export class ClassLayouts {
     if (disks === undefined || code.storageClass !== (storageClass ?? 0) || code.k !== k || code.m !== m) {
       return undefined;
     }
-    return shards.every(({ disk }) => disk === 0 || disks.has(disk)) ? disks : undefined;
+    return shards.every(({ disk }) => disk === NO_DISK || disks.has(disk)) ? disks : undefined;
   }
 }

@@ -82,7 +82,10 @@ export class Forecast {
     const most = shardBytesThatFit(rooms, Math.min(k + m, rooms.length), limit);
     const zones = new Map<string, number>();
     for (const each of rooms) zones.set(zoneKey(each), (zones.get(zoneKey(each)) ?? 0) + Math.min(each.bytes, most));
-    const share = (each: Room): number => Math.min(1, (limit * most) / Math.max(1, zones.get(zoneKey(each)) ?? 0));
+    const share = (each: Room): number => {
+      const zoneBytes = zones.get(zoneKey(each)) ?? 0;
+      return Math.min(1, (limit * most) / Math.max(1, zoneBytes));
+    };
     return new Map(rooms.map((each) => [each, Math.min(each.bytes, most) * share(each)]));
   }
 

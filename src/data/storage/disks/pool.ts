@@ -7,7 +7,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import { descriptorLimit, onDescriptorShortage } from '../../../base/async/descriptors.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError, type ErrnoName } from '../../../base/errors.js';
-import { makeSegmentId, type DiskNumber, type Uuid, type SegmentId } from '../../../base/data/ids.js';
+import { NO_DISK, makeSegmentId, type DiskNumber, type Uuid, type SegmentId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { UNFREED_SEGMENTS_MAX } from '../../../base/limits.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
@@ -369,7 +369,7 @@ export function zonedOf({ member }: SetMember): Zoned {
 
 /** Returns the numbers of the shards that have a place in the location. */
 export function presentShards(location: Location): number[] {
-  return location.shards.flatMap(({ disk }, shard) => (disk === 0 ? [] : [shard]));
+  return location.shards.flatMap(({ disk }, shard) => (disk === NO_DISK ? [] : [shard]));
 }
 
 /** The place of a shard. */

@@ -121,13 +121,18 @@ export class SlowDisks {
         };
       },
       ended: (asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void => {
-        this.#ended(clock.monotonicMs() - startedMs, Math.max(overdueMs, this.hedgeDelayMs), asked, late);
+        this.#noteReadEnd(clock.monotonicMs() - startedMs, Math.max(overdueMs, this.hedgeDelayMs), asked, late);
       },
     };
     return timed;
   }
 
-  #ended(ms: number, hedgedAfterMs: number, asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void {
+  #noteReadEnd(
+    ms: number,
+    hedgedAfterMs: number,
+    asked: readonly DiskNumber[],
+    late: ReadonlyMap<DiskNumber, Probe>,
+  ): void {
     this.#hedges = Math.min(HEDGES_IN_ROW_MAX, this.#hedges + HEDGE_SHARE);
     // If the others took as long again, it was not worth it: all are busy, and this is how long reads take now.
     const worth = late.size > 0 && ms < 2 * hedgedAfterMs;
@@ -158,7 +163,8 @@ export class SlowDisks {
 
   /** Notes that writes to these disks finished in time. */
   wrote(disks: readonly DiskNumber[]): void {
-    for (const disk of this.#lateWrites.size > 0 ? disks : []) {
+    if (this.#lateWrites.size === 0) return;
+    for (const disk of disks) {
       const left = (this.#lateWrites.get(disk) ?? 0) - IN_TIME_WEIGHT;
       if (left > 0) this.#lateWrites.set(disk, left);
       else this.#lateWrites.delete(disk);

@@ -5,7 +5,7 @@
  */
 import { assert } from '../../../base/assert.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
-import { EPOCH_MAX, makeSegmentId, segmentEpoch, type BlobId } from '../../../base/data/ids.js';
+import { NO_DISK, EPOCH_MAX, makeSegmentId, segmentEpoch, type BlobId } from '../../../base/data/ids.js';
 import { BLOB_SHARDS_MAX, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import type { Location, ShardPlace } from '../../../base/data/location.js';
 
@@ -39,12 +39,14 @@ export function writeLocation(writer: ByteWriter, location: Location): void {
   const { blob, codec, k, m, bytes, shards, digests, inconsistent, storageClass, encoding } = location;
   assert(shards.length === k + m, () => `location of ${k}+${m} with ${shards.length} shards`);
   assert(digests === undefined || (digests.length === k + m && !inconsistent), () => `digests of blob ${blob}`);
-  const format = digests ? FORMATS.digests : inconsistent ? FORMATS.inconsistent : FORMATS.plain;
+  let format: number = FORMATS.plain;
+  if (digests) format = FORMATS.digests;
+  else if (inconsistent) format = FORMATS.inconsistent;
   writer.u8(format | (storageClass ? HAS_CLASS : 0) | (encoding ? HAS_ENCODING : 0));
   writer.u8(codec).u8(k).u8(m).varint(bytes).varint(blob);
   for (const { disk, segment, offset } of shards) {
     writer.varint(disk);
-    if (disk === 0) continue;
+    if (disk === NO_DISK) continue;
     assert(offset % SHARD_ALIGN_BYTES === 0, () => `record at ${offset}`);
     writer
       .varint(zigzag(segmentEpoch(segment) - blobEpoch(blob)))
@@ -77,7 +79,7 @@ export function readLocation(reader: ByteReader): Location {
   for (let shard = 0; shard < k + m; shard++) {
     const disk = reader.varint();
     if (disk > 0xffff) throw new DecodeError(`location on disk ${disk}`);
-    if (disk === 0) {
+    if (disk === NO_DISK) {
       shards.push(MISSING);
       continue;
     }
@@ -124,7 +126,7 @@ export function decodeLocation(bytes: Uint8Array): Location {
 
 /** Returns the numbers of the shards that have no place. */
 export function missingShards(location: Location): number[] {
-  return location.shards.flatMap(({ disk }, shard) => (disk === 0 ? [shard] : []));
+  return location.shards.flatMap(({ disk }, shard) => (disk === NO_DISK ? [shard] : []));
 }
 
 /** The location with these digests, which settle any disagreement between its shards. */
@@ -156,7 +158,7 @@ export function disputedShards({ k, m, inconsistent }: Location): number[] {
 /** Returns whether a shard with a lower number is on the same disk, so that one disk failure would lose both. */
 export function sharesDisk({ shards }: Location, shard: number): boolean {
   const disk = shards[shard]?.disk ?? 0;
-  return disk !== 0 && shards.findIndex((place) => place.disk === disk) < shard;
+  return disk !== NO_DISK && shards.findIndex((place) => place.disk === disk) < shard;
 }
 
 /** Returns whether two places refer to the same record. */

@@ -8,6 +8,7 @@ import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../base/assert.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import {
+  NO_DISK,
   EPOCH_MAX,
   segmentEpoch,
   uuidBytes,
@@ -262,7 +263,7 @@ export function decodePrefix(block: Buffer, digest: number): RecordHeader {
 function checkHeader(header: RecordHeader): void {
   const { k, m, shard, disk, epoch, segment, offset, blob, blobBytes, shardBytes } = header;
   if (k === 0 || k + m > BLOB_SHARDS_MAX || shard >= k + m) throw new DecodeError(`shard ${shard} of ${k}+${m}`);
-  if (disk === 0 || disk > 0xffff) throw new DecodeError(`record on disk ${disk}`);
+  if (disk === NO_DISK || disk > 0xffff) throw new DecodeError(`record on disk ${disk}`);
   if (epoch === 0 || epoch > EPOCH_MAX || segmentEpoch(segment) !== epoch) {
     throw new DecodeError(`segment ${segment} of epoch ${epoch}`);
   }

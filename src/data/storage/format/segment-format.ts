@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
 import {
+  NO_DISK,
   EPOCH_MAX,
   makeSegmentId,
   segmentEpoch,
@@ -67,7 +68,7 @@ export function decodeSegmentHeader(block: Buffer): SegmentHeader {
   const disk = block.readUInt32LE(12);
   const epoch = block.readUInt32LE(32);
   const counter = block.readUInt32LE(36);
-  if (disk === 0 || disk > 0xffff || epoch === 0 || epoch > EPOCH_MAX || counter >= SEGMENT_COUNTERS) {
+  if (disk === NO_DISK || disk > 0xffff || epoch === 0 || epoch > EPOCH_MAX || counter >= SEGMENT_COUNTERS) {
     throw new DecodeError(`segment ${epoch}-${counter} on disk ${disk}`);
   }
   return { pool: block.toString('hex', 16, 32) as Uuid, disk, segment: makeSegmentId(epoch, counter) };

@@ -109,7 +109,8 @@ export class Decoder {
     this.#pool.pins.pin(location.blob);
     try {
       // A small read must not wait for read-ahead. The requests in flight bound the small ones.
-      await (buffers.bytes < FUSE_IO_BYTES_MAX ? read() : this.#memory.run(read, buffers.bytes));
+      if (buffers.bytes < FUSE_IO_BYTES_MAX) await read();
+      else await this.#memory.run(read, buffers.bytes);
     } finally {
       this.#pool.pins.unpin(location.blob);
     }

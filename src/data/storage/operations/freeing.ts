@@ -8,7 +8,7 @@
  */
 import { assert } from '../../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../../base/errors.js';
-import { segmentEpoch, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
+import { NO_DISK, segmentEpoch, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
 import { COMPACT_DEAD_SHARE_MIN, COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import type { DiskFile, Disk } from '../../disk/device/disk.js';
@@ -74,7 +74,7 @@ export class Freeing {
   async free(location: Location): Promise<void> {
     await this.#pool.pins.idle(location.blob);
     const bytes = recordBytesOf(location.bytes, location.k);
-    const places = location.shards.filter(({ disk }) => disk !== 0);
+    const places = location.shards.filter(({ disk }) => disk !== NO_DISK);
     const outcomes = await allSettled(
       places.map(({ disk, segment, offset }) => this.#freeAt(disk, segment, offset, bytes)),
     );
@@ -297,14 +297,13 @@ export class Freeing {
   }
 
   /**
-   * Walks the file, and where there is something in it that is no record, once more: a bad read must not look like an
-   * empty segment.
+   * Walks the file. If it finds data but no record, it walks once more: a bad read must not look like an empty segment.
    */
   async #countRecords(diskSegments: DiskSegments, segment: SegmentId, file: DiskFile): Promise<SegmentWalk> {
-    for (let again = true; ; again = false) {
+    for (let walks = 1; ; walks++) {
       const walk = new SegmentWalk(file, this.#identity(diskSegments, segment));
       for await (const record of walk.records()) assert(record.segment === segment, 'checked by the walk');
-      if (walk.recordCount > 0 || walk.strayBlocks === 0 || !again) return walk;
+      if (walk.recordCount > 0 || walk.strayBlocks === 0 || walks === 2) return walk;
     }
   }
 

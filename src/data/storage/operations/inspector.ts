@@ -15,7 +15,7 @@ import {
   OperatingError,
   type ErrnoName,
 } from '../../../base/errors.js';
-import type { DiskNumber, SegmentId } from '../../../base/data/ids.js';
+import { NO_DISK, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
 import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
@@ -329,7 +329,7 @@ export class Inspector {
     shards: readonly number[] = presentShards(location),
   ): Promise<ShardDamage[]> {
     return this.#pool.pins.with(location.blob, async () => {
-      const present = shards.filter((shard) => placeOf(location, shard).disk !== 0);
+      const present = shards.filter((shard) => placeOf(location, shard).disk !== NO_DISK);
       const damage = await Promise.all(present.map((shard) => this.#inspectShard(location, shard, depth)));
       return damage.filter((each) => each !== undefined);
     });

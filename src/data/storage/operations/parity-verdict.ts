@@ -45,7 +45,8 @@ export async function judgeParity(
   if (isSettled(first)) return decided(first);
   // One of the sources may be the wrong shard. Identifying it takes k + 2 shards that can be trusted.
   const trusted = first.shards.filter(({ degenerate }) => !degenerate).map(({ shard }) => shard);
-  for (const suspect of trusted.length >= k + 2 ? trusted.slice(0, k) : []) {
+  const suspects = trusted.length >= k + 2 ? trusted.slice(0, k) : [];
+  for (const suspect of suspects) {
     const others = trusted.filter((shard) => shard !== suspect);
     const next = await compare([...others, ...all.filter((shard) => !others.includes(shard))]);
     // A shard that can no longer be read must not take its objection with it.

@@ -11,7 +11,7 @@ import { assert } from '../../../base/assert.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../base/errors.js';
-import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId, type DiskNumber } from '../../../base/data/ids.js';
 import { FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
@@ -116,7 +116,7 @@ export class Reader {
     const { shardBytes } = geometryOf(location);
     const shard = Math.floor(offset / shardBytes);
     const { disk, segment } = placeOf(location, shard);
-    if (bytes > READ_ALONE_BYTES_MAX || offset + bytes > (shard + 1) * shardBytes || disk === 0) return undefined;
+    if (bytes > READ_ALONE_BYTES_MAX || offset + bytes > (shard + 1) * shardBytes || disk === NO_DISK) return undefined;
     const diskSegments = this.#pool.segmentsOn(disk);
     if (!diskSegments.disk || this.#pool.isSlow(disk)) return undefined;
     const held = diskSegments.opened(segment);

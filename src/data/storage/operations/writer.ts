@@ -8,7 +8,7 @@
  */
 import { assert, must } from '../../../base/assert.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
-import type { DiskNumber } from '../../../base/data/ids.js';
+import { NO_DISK, type DiskNumber } from '../../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import type { Location, ShardPlace } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
@@ -118,7 +118,7 @@ class Write {
 
   /** The number of shards that have a place. */
   get written(): number {
-    return this.shards.filter(({ disk }) => disk !== 0).length;
+    return this.shards.filter(({ disk }) => disk !== NO_DISK).length;
   }
 
   get pending(): number[] {
@@ -233,7 +233,7 @@ export class Writer {
     const { location } = write.request;
     const { k, m } = location;
     const taken = write.shards
-      .filter(({ disk }) => disk !== 0 && !late.includes(disk))
+      .filter(({ disk }) => disk !== NO_DISK && !late.includes(disk))
       .map(({ disk }) => this.#pool.zoneOf(disk));
     const limit = this.#pool.zoneLimit(k, m, write.group);
     const others = this.#free(write).filter(
@@ -263,7 +263,7 @@ export class Writer {
     const { k, m, blob, bytes } = request.location;
     const { space, options } = this.#pool;
     const used = new Set(write.shards.map(({ disk }) => disk));
-    const taken = [...used].filter((disk) => disk !== 0).map((disk) => this.#pool.zoneOf(disk));
+    const taken = [...used].filter((disk) => disk !== NO_DISK).map((disk) => this.#pool.zoneOf(disk));
     const limit = this.#pool.zoneLimit(k, m, write.group);
     const all = this.#free(write);
     const online = this.#taking(all, pending.length, limit, taken);
@@ -323,7 +323,7 @@ export class Writer {
           space.take(disk, size);
           places.push({ shard: must(pending[index], 'no more disks than shards'), disk, place });
         } catch (thrown) {
-          if (!givenUp.has(disk)) this.#failed(write, disk, object, thrown);
+          if (!givenUp.has(disk)) this.#noteFailure(write, disk, object, thrown);
         }
       };
       return { disk, object, done: take() };
@@ -344,7 +344,7 @@ export class Writer {
     };
   }
 
-  #failed(write: Write, disk: DiskNumber, object: Disk | undefined, thrown: unknown): void {
+  #noteFailure(write: Write, disk: DiskNumber, object: Disk | undefined, thrown: unknown): void {
     const error = this.#pool.ioFailed(disk, object, 'write', thrown);
     write.reason = error;
     if (isFull(error)) write.full.add(disk);
@@ -375,7 +375,7 @@ export class Writer {
       const { segment } = landed.place;
       if (error.code === 'ETIME') write.late.set(landed.disk, segment.disk);
       // A segment whose sync failed meanwhile refuses writes: that was reported already, and the disk has another one.
-      else if (segment.trusted) this.#failed(write, landed.disk, segment.disk, error);
+      else if (segment.trusted) this.#noteFailure(write, landed.disk, segment.disk, error);
       this.#giveUp(write, landed);
     }
     this.#pool.slowDisks.wrote([...write.landed.values()].map(({ disk }) => disk));

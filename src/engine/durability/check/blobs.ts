@@ -1,11 +1,11 @@
 /**
  * Checks the rules for blobs: a blob has a row exactly if something refers to it, its reference count is right, its
- * missing shards are recorded, and no space is both free and in use. References are counted for a bounded run of blobs
- * at a time, with one pass over all extents for each run.
+ * missing shards are recorded, and no space is both free and in use. References are counted for a bounded batch of
+ * blobs at a time, with one pass over all extents for each batch.
  */
 import { partitionPoint } from '../../../base/data/sorted.js';
 import { attempt } from '../../../base/data/bytes.js';
-import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId, isBorrowed } from '../../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import {
@@ -56,15 +56,15 @@ export interface BlobsOptions {
   readonly doubtful: boolean;
 }
 
-/** A run of blobs in ascending order, with the size and the counted references of each. */
-class Run {
+/** A batch of blobs in ascending order, with the size and the counted references of each. */
+class BlobBatch {
   readonly ids = new Float64Array(CHECK_BLOBS_MAX);
   readonly bytes = new Float64Array(CHECK_BLOBS_MAX);
   readonly references = new Uint32Array(CHECK_BLOBS_MAX);
   size = 0;
-  /** The run covers the blob numbers up to and including this one, with or without a row. */
+  /** The batch covers the blob numbers up to and including this one, with or without a row. */
   end = Infinity;
-  /** The run covers the blob numbers after this one. */
+  /** The batch covers the blob numbers after this one. */
   start = -1;
 
   restart(): void {
@@ -86,32 +86,36 @@ class Run {
 }
 
 export async function checkBlobs(reading: Reading, findings: Findings, options: BlobsOptions): Promise<void> {
-  const run = new Run();
+  const batch = new BlobBatch();
   const rows = usedBlobs(reading);
-  for (let first = true, more = true; more; first = false) {
-    run.restart();
+  let isFirstBatch = true;
+  let more = true;
+  while (more) {
+    batch.restart();
     more = false;
     for (;;) {
       const next = await rows.next();
       if (next.done === true) break;
       const { value } = next;
       await checkLocation(reading, findings, options, value.blob, value.location);
-      run.ids[run.size] = value.blob;
-      run.bytes[run.size] =
+      batch.ids[batch.size] = value.blob;
+      // The size is unknown here if the location is damaged or has none. No extent then counts as past the end.
+      batch.bytes[batch.size] =
         value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
-      run.size++;
-      if (run.size < CHECK_BLOBS_MAX) continue;
-      run.end = value.blob;
+      batch.size++;
+      if (batch.size < CHECK_BLOBS_MAX) continue;
+      batch.end = value.blob;
       more = true;
       break;
     }
-    await countExtents(reading, findings, run);
-    await countStagedBlobs(reading, findings, run, first);
-    await countLoans(reading, findings, run);
-    for (let index = 0; index < run.size; index++) {
-      await checkReferences(reading, findings, options, run.ids[index] ?? 0, run.references[index] ?? 0);
+    await countExtents(reading, findings, batch);
+    await countStagedBlobs(reading, findings, batch, isFirstBatch);
+    await countLoans(reading, findings, batch);
+    for (let index = 0; index < batch.size; index++) {
+      await checkReferences(reading, findings, options, batch.ids[index] ?? 0, batch.references[index] ?? 0);
       if (index % BLOBS_BETWEEN_PAUSES === 0) await reading.pause(0);
     }
+    isFirstBatch = false;
   }
   await checkStrays(reading, findings);
   await checkFree(reading, findings);
@@ -123,21 +127,22 @@ async function* usedBlobs(reading: Reading): AsyncGenerator<BlobRow> {
   yield* borrowedBlobs(reading, 'used');
 }
 
-async function countLoans(reading: Reading, findings: Findings, run: Run): Promise<void> {
+async function countLoans(reading: Reading, findings: Findings, batch: BlobBatch): Promise<void> {
   for await (const [blob, borrower] of keysOf(reading, TABLES.lent, parseLoanKey)) {
-    if (blob === 0 || !run.covers(blob)) continue;
-    const at = run.indexOf(blob);
+    // A row for blob 0 is not a loan (see `loanFenceKey`).
+    if (blob === 0 || !batch.covers(blob)) continue;
+    const at = batch.indexOf(blob);
     const message = `partition ${borrower} has borrowed blob ${blob}, which is not in the index`;
-    if (at >= 0) run.references[at] = (run.references[at] ?? 0) + 1;
+    if (at >= 0) batch.references[at] = (batch.references[at] ?? 0) + 1;
     else findings.add('blob-missing', { blob }, message, 'the loan is removed', dropRow(lentKey(blob, borrower)));
   }
 }
 
-async function countExtents(reading: Reading, findings: Findings, run: Run): Promise<void> {
+async function countExtents(reading: Reading, findings: Findings, batch: BlobBatch): Promise<void> {
   for await (const { ino, generation, extent } of extents(reading)) {
-    if (extent.kind !== 'blob' || extent.blob === GIVEN_UP || !run.covers(extent.blob)) continue;
+    if (extent.kind !== 'blob' || extent.blob === GIVEN_UP || !batch.covers(extent.blob)) continue;
     const { blob, blobOffset, offset, bytes } = extent;
-    const at = run.indexOf(blob);
+    const at = batch.indexOf(blob);
     const isSaved = generation >= SAVED_GENERATION;
     const where = `${bytes} bytes of file ${ino} at offset ${offset}${isSaved ? ' in a snapshot' : ''}`;
     const place = isSaved ? { blob } : { ino, blob };
@@ -149,8 +154,8 @@ async function countExtents(reading: Reading, findings: Findings, run: Run): Pro
       );
       continue;
     }
-    run.references[at] = (run.references[at] ?? 0) + 1;
-    if (blobOffset + bytes > (run.bytes[at] ?? 0)) {
+    batch.references[at] = (batch.references[at] ?? 0) + 1;
+    if (blobOffset + bytes > (batch.bytes[at] ?? 0)) {
       findings.add(
         'extent-outside',
         place,
@@ -160,7 +165,12 @@ async function countExtents(reading: Reading, findings: Findings, run: Run): Pro
   }
 }
 
-async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, report: boolean): Promise<void> {
+async function countStagedBlobs(
+  reading: Reading,
+  findings: Findings,
+  batch: BlobBatch,
+  report: boolean,
+): Promise<void> {
   for await (const { writeBackId, blob } of keysOf(reading, TABLES.stagedBlob, parseStagedBlobKey)) {
     const stray = (await reading.view.get(writeBackKey(writeBackId))) === undefined;
     if (stray && report) {
@@ -173,10 +183,10 @@ async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, 
         dropRow(stagedBlobKey(writeBackId, blob)),
       );
     }
-    if (!run.covers(blob)) continue;
-    const at = run.indexOf(blob);
+    if (!batch.covers(blob)) continue;
+    const at = batch.indexOf(blob);
     if (at >= 0) {
-      run.references[at] = (run.references[at] ?? 0) + 1;
+      batch.references[at] = (batch.references[at] ?? 0) + 1;
     } else {
       findings.add(
         'blob-missing',
@@ -197,6 +207,7 @@ async function checkReferences(
   counted: number,
 ): Promise<void> {
   const value = await reading.view.get(referencesKey(blob));
+  // A blob with one reference has no row for its count.
   const stored = value === undefined ? 1 : attempt(() => decodeReferences(value));
   if (counted === 0) {
     if (doubtful) return;
@@ -228,7 +239,8 @@ async function checkReferences(
  */
 async function doubtLoans(tx: Transaction, blob: BlobId): Promise<void> {
   if (isBorrowed(blob) || (await tx.get(featureKey('loans'))) === undefined) return;
-  tx.put(unverifiedLoansKey(), encodeSetting(String(Math.max(blobEpoch(blob) + 1, await unverifiedLoansEpoch(tx)))));
+  const epoch = Math.max(blobEpoch(blob) + 1, await unverifiedLoansEpoch(tx));
+  tx.put(unverifiedLoansKey(), encodeSetting(String(epoch)));
 }
 
 async function checkLocation(
@@ -250,8 +262,8 @@ async function checkLocation(
   const gone: number[] = [];
   for (const [shard, { disk }] of location.shards.entries()) {
     if (known.has(shard)) continue;
-    if (disk === 0) nowhere.push(shard);
-    else if (disks?.has(disk) === false) gone.push(shard);
+    if (disk === NO_DISK) nowhere.push(shard);
+    else if (disks !== undefined && !disks.has(disk)) gone.push(shard);
   }
   const repair = 'the shards are recorded as missing, so that heal rebuilds them';
   if (nowhere.length > 0) {
@@ -273,7 +285,8 @@ async function checkLocation(
     );
   }
   const beyond = [...known].filter((shard) => shard >= location.shards.length);
-  if (beyond.length > 0 || (value !== undefined && known.size === 0)) {
+  const isEmptyOrDamaged = value !== undefined && known.size === 0;
+  if (beyond.length > 0 || isEmptyOrDamaged) {
     findings.add(
       'endangered-stray',
       { blob },
@@ -329,18 +342,20 @@ async function checkFree(reading: Reading, findings: Findings): Promise<void> {
     const inUse = await reading.view.get(blobKey(blob));
     const value = inUse === undefined ? undefined : await reading.view.get(freeKey(blob, serial));
     if (inUse === undefined || value === undefined) continue;
-    const now = locationIn(inUse);
+    const used = locationIn(inUse);
     const free = locationIn(value);
-    const shared =
-      serial === 0 ||
-      now?.shards.some((place, shard) => place.disk !== 0 && free !== undefined && same(place, free, shard));
-    if (shared !== true) continue;
+    // See `freeKey` for the serial numbers.
+    const freesWholeBlob = serial === 0;
+    if (!freesWholeBlob && !shareAPlace(used, free)) continue;
     const message = `blob ${blob} is in use, but its space is about to be freed`;
     findings.add('free-in-use', { blob }, message, 'the space is kept', dropRow(freeKey(blob, serial)));
   }
 }
 
-function same(place: Location['shards'][number], free: Location, shard: number): boolean {
-  const other = free.shards[shard];
-  return other !== undefined && samePlace(place, other);
+function shareAPlace(used: Location | undefined, free: Location | undefined): boolean {
+  if (used === undefined || free === undefined) return false;
+  return used.shards.some((place, shard) => {
+    const other = free.shards[shard];
+    return place.disk !== NO_DISK && other !== undefined && samePlace(place, other);
+  });
 }

@@ -75,7 +75,7 @@ async function nextContent(
   generation: number,
 ): Promise<Content> {
   const content: Content = { ino, generation, bytes: 0, end: 0 };
-  for (; rows.current?.ino === ino && rows.current.generation === generation; await rows.advance()) {
+  while (rows.current?.ino === ino && rows.current.generation === generation) {
     const { offset, bytes } = rows.current.extent;
     if (offset < content.end) {
       findings.add(
@@ -86,6 +86,7 @@ async function nextContent(
     }
     content.bytes += bytes;
     content.end = Math.max(content.end, offset + bytes);
+    await rows.advance();
   }
   return content;
 }
@@ -106,8 +107,8 @@ function unowned(findings: Findings, row: InodeRow | undefined, { ino, generatio
   if (row !== undefined) {
     const message = `file ${ino} still has ${bytes} bytes of replaced data (generation ${generation}) that are not queued to be freed`;
     findings.add('content-stray', { ino }, message, 'the replaced data is freed', async (change) => {
-      const now = await change.inode(ino);
-      if (now === undefined || now.generation === generation) return false;
+      const current = await change.inode(ino);
+      if (current === undefined || current.generation === generation) return false;
       change.put(garbageKey(ino, generation), encodeNumber(0));
       return true;
     });

@@ -157,9 +157,9 @@ function rewritten(
     repair,
     apply: async (change) => {
       if (!(await isDamaged(change, key))) return false;
-      const now = await value(change);
-      if (now === undefined) change.delete(key);
-      else change.put(key, now);
+      const newValue = await value(change);
+      if (newValue === undefined) change.delete(key);
+      else change.put(key, newValue);
       return true;
     },
   };

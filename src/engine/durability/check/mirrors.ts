@@ -87,10 +87,10 @@ function discard(directory: number, lost: number): Repair {
   return async (change) => {
     const key = mirrorKey(directory);
     const value = await change.get(key);
-    const now = value && decodeMirror({ key, value });
-    if (now?.receipt?.phase !== 'staging' || (await change.inode(lost)) !== undefined) return false;
-    if (isStagedRestore(now)) return forget(directory)(change);
-    const row = { ...now, receipt: undefined };
+    const current = value && decodeMirror({ key, value });
+    if (current?.receipt?.phase !== 'staging' || (await change.inode(lost)) !== undefined) return false;
+    if (isStagedRestore(current)) return forget(directory)(change);
+    const row = { ...current, receipt: undefined };
     change.put(key, encodeMirror(row));
     change.onCommit(() => change.mirrors.set(directory, row));
     return true;
@@ -115,12 +115,12 @@ async function checkSpools(reading: Reading, findings: Findings, inUse: Readonly
     if (typeof row !== 'object' || row.links > 0) continue;
     const message = `inode ${ino} holds ${plural(row.allocatedBytes, 'byte')} of a transfer that no mirror is receiving`;
     findings.add('spool-stray', { ino }, message, 'the data is freed', async (change) => {
-      const now = await change.inode(ino);
-      if (now?.links !== 0) return false;
+      const current = await change.inode(ino);
+      if (current?.links !== 0) return false;
       change.delete(orphanKey(ino));
       change.deleteInode(ino);
       change.count(-1, 0);
-      await dropContent(change, now);
+      await dropContent(change, current);
       return true;
     });
   }

@@ -271,7 +271,9 @@ async function checkInode(
     findings.add('no-name', { ino }, `inode ${ino} has no name`, `it is linked as /lost+found/#${ino}`, adopt(ino));
     return;
   }
-  const links = counted.links + (isDir ? (ino === ROOT_INO ? 2 : 1) : 0);
+  let links = counted.links;
+  // A directory's "." is a link to it, and so is the root's "..".
+  if (isDir) links += ino === ROOT_INO ? 2 : 1;
   if (row.links !== links) {
     findings.add(
       'links',
@@ -343,10 +345,11 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
   const symlinks = await Peeked.of(keysOf(reading, TABLES.symlink, parseNumberKey));
   const orphans = await Peeked.of(keysOf(reading, TABLES.orphan, parseNumberKey));
   const before = async (ino: number): Promise<void> => {
-    for (; xattrs.current !== undefined && xattrs.current < ino; await xattrs.advance()) {
+    while (xattrs.current !== undefined && xattrs.current < ino) {
       await strayXattr(reading, findings, xattrs.current);
+      await xattrs.advance();
     }
-    for (; symlinks.current !== undefined && symlinks.current < ino; await symlinks.advance()) {
+    while (symlinks.current !== undefined && symlinks.current < ino) {
       findings.add(
         'symlink-stray',
         { ino: symlinks.current },
@@ -354,9 +357,11 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
         'the target is removed',
         dropRow(symlinkKey(symlinks.current)),
       );
+      await symlinks.advance();
     }
-    for (; orphans.current !== undefined && orphans.current < ino; await orphans.advance()) {
+    while (orphans.current !== undefined && orphans.current < ino) {
       strayOrphan(findings, orphans.current, 'does not exist');
+      await orphans.advance();
     }
   };
   for await (const { ino, row } of inodes(reading)) {

@@ -80,9 +80,9 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
       `the quota of directory ${quota} ${mismatch}`,
       'the usage is corrected',
       async (change) => {
-        const now = change.quotas.get(quota);
-        if (now === undefined) return false;
-        change.quotas.put(quota, { ...now, usedInodes, usedBytes });
+        const current = change.quotas.get(quota);
+        if (current === undefined) return false;
+        change.quotas.put(quota, { ...current, usedInodes, usedBytes });
         return true;
       },
     );
@@ -108,9 +108,9 @@ async function checkOwnerQuotas(reading: Reading, findings: Findings): Promise<v
     const shown = `${plural(row.usedInodes, 'inode')} and ${plural(row.usedBytes, 'byte')}`;
     const message = `the quota of ${ownerTitle(owner)} shows ${shown} in use, but should show ${usedInodes} and ${usedBytes}`;
     findings.add('quota-count', {}, message, 'the usage is corrected', async (change) => {
-      const now = change.ownerQuotas.get(owner);
-      if (now === undefined) return false;
-      change.ownerQuotas.put(owner, { ...now, countFrom: row.countFrom, usedInodes, usedBytes });
+      const current = change.ownerQuotas.get(owner);
+      if (current === undefined) return false;
+      change.ownerQuotas.put(owner, { ...current, countFrom: row.countFrom, usedInodes, usedBytes });
       return true;
     });
   }

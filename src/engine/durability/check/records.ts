@@ -3,7 +3,7 @@
  * only record headers. At `frames` it verifies all data, and compares parity with data in blobs that have no digests.
  */
 import { attempt } from '../../../base/data/bytes.js';
-import type { BlobId } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -96,8 +96,8 @@ async function checkDecoding({ index, storage, findings }: RecordsOptions, locat
 
 async function isCurrent(index: RecordsOptions['index'], location: Location): Promise<boolean> {
   const row = await index.get(blobKey(location.blob));
-  const now = row === undefined ? undefined : locationIn(row);
-  return now !== undefined && samePlaces(now, location);
+  const current = row === undefined ? undefined : locationIn(row);
+  return current !== undefined && samePlaces(current, location);
 }
 
 /** Returns whether the shards of a blob without digests disagree. */
@@ -146,7 +146,7 @@ function left(
   damage: readonly ShardDamage[],
 ): number {
   return shards.filter(
-    ({ disk }, shard) => disk !== 0 && !failedDisks.has(disk) && !damage.some((each) => each.shard === shard),
+    ({ disk }, shard) => disk !== NO_DISK && !failedDisks.has(disk) && !damage.some((each) => each.shard === shard),
   ).length;
 }
 
@@ -158,16 +158,16 @@ async function confirm(options: RecordsOptions, seen: Location, first: readonly 
   const { index, storage, depth, findings } = options;
   const { blob, k } = seen;
   const value = await index.get(blobKey(blob));
-  const now = value === undefined ? undefined : locationIn(value);
-  if (now === undefined) return false;
-  const moved = now.shards.some((place, shard) => !samePlace(place, seen.shards[shard] ?? place));
-  const damage = moved ? await storage.inspect(now, depth) : first;
+  const current = value === undefined ? undefined : locationIn(value);
+  if (current === undefined) return false;
+  const moved = current.shards.some((place, shard) => !samePlace(place, seen.shards[shard] ?? place));
+  const damage = moved ? await storage.inspect(current, depth) : first;
   const row = await index.get(endangeredKey(blob));
   const known = new Set(row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []));
   const news = damage.filter(({ shard }) => !known.has(shard));
-  const good = left(options, now, damage);
+  const good = left(options, current, damage);
   // The shards may be damaged in different frames.
-  if (good < k && !(await storage.isReadable(now, true))) {
+  if (good < k && !(await storage.isReadable(current, true))) {
     findings.add(
       'blob-lost',
       { blob },

@@ -19,8 +19,8 @@ const LOST_AND_FOUND = 'lost+found';
 /** Whether a directory entry is unchanged since the check. */
 async function sameDirent(change: MetadataTransaction, { parent, name, ino, cookie }: Dirent): Promise<boolean> {
   const value = await change.get(direntKey(parent, name));
-  const now = value === undefined ? undefined : attempt(() => decodeDirent(value));
-  return now?.ino === ino && now.cookie === cookie;
+  const current = value === undefined ? undefined : attempt(() => decodeDirent(value));
+  return current?.ino === ino && current.cookie === cookie;
 }
 
 /** Returns the entries for an inode in one directory. */
@@ -72,12 +72,12 @@ async function newCookie(change: MetadataTransaction, parent: number): Promise<n
 /** Changes fields of an inode, provided that they still have the values that the check saw. */
 export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
   return async (change) => {
-    const now = await change.inode(seen.ino);
-    if (now === undefined) return false;
+    const current = await change.inode(seen.ino);
+    if (current === undefined) return false;
     for (const field of Object.keys(next) as (keyof InodeRow)[]) {
-      if (now[field] !== seen[field]) return false;
+      if (current[field] !== seen[field]) return false;
     }
-    change.putInode({ ...now, ...next });
+    change.putInode({ ...current, ...next });
     return true;
   };
 }

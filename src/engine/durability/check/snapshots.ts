@@ -106,7 +106,7 @@ class SnapshotCheck {
     );
   }
 
-  async #listed(id: number, key: Buffer): Promise<void> {
+  async #checkListed(id: number, key: Buffer): Promise<void> {
     if ((await this.reading.view.get(changeKey(id, key))) !== undefined) return;
     const message = `a change after snapshot ${id} is not listed, so a diff would miss it and its space would never be freed`;
     this.findings.add(
@@ -122,7 +122,7 @@ class SnapshotCheck {
     for await (const { key, id, value } of rowsOf(this.reading, 'savedRow')) {
       // A row outlives the snapshot that it was saved for, if an older one needs it.
       if (id < this.#oldest) this.#needs(id);
-      await this.#listed(id, key);
+      await this.#checkListed(id, key);
       if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined) {
         await attempt(() => this.#checkEntry(key, id, value));
       }
@@ -149,7 +149,7 @@ class SnapshotCheck {
       const { ino, generation, id, start } = range;
       if (last?.ino !== ino || last.generation !== generation || last.id !== id) {
         this.#needs(id);
-        await this.#listed(id, savedRangesPrefix(ino, generation));
+        await this.#checkListed(id, savedRangesPrefix(ino, generation));
       } else if (start < last.end) {
         this.findings.add(
           'snapshot-entry',

@@ -111,7 +111,9 @@ export class Progress {
 
   get secondsLeft(): number | null {
     const rate = this.ratePerSecond;
-    const total = this.totalBytes > 0 ? this.totalBytes : this.doneBytes > 0 ? 0 : this.totalItems;
+    let total = this.totalItems;
+    if (this.totalBytes > 0) total = this.totalBytes;
+    else if (this.doneBytes > 0) return null;
     if (total === 0 || rate <= 0) return null;
     return Math.max(0, Math.round((total - this.#amount) / rate));
   }

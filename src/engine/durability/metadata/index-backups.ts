@@ -98,7 +98,8 @@ async function verifyCopy(
   const outcome = await outcomeOf(async () => {
     try {
       await dropCache(disk, `${BACKUP_DIRECTORY}/${name}`);
-      await (await ExportReader.open(paced(), name, cipher)).verify(clock);
+      const backupReader = await ExportReader.open(paced(), name, cipher);
+      await backupReader.verify(clock);
       return undefined;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;

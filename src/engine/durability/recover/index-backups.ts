@@ -69,7 +69,9 @@ export function newestFirst(now: number): (a: BackupFile, b: BackupFile) => numb
  */
 export async function listBackups(disk: Disk, now: number): Promise<BackupFile[]> {
   try {
-    const found = (await disk.list(BACKUP_DIRECTORY)).flatMap((name) => parseBackupName(name) ?? []);
+    const found = (await disk.list(BACKUP_DIRECTORY))
+      .map((name) => parseBackupName(name))
+      .filter((backup) => backup !== undefined);
     return found.sort(newestFirst(now));
   } catch (error) {
     if (asOperatingError(error).code === 'ENOENT') return [];

@@ -130,7 +130,8 @@ export class LostFile {
       if (whole.data !== undefined) return { location, pieces: [whole] };
       const { loan } = location;
       const prove = async (): Promise<Loss> => {
-        const loss = await (loan === undefined ? proveLoss(this.options, location) : namespace.loans.proveLoss(loan));
+        const loss =
+          loan === undefined ? await proveLoss(this.options, location) : await namespace.loans.proveLoss(loan);
         if (loss !== 'none') return loss;
         throw new OperatingError('EAGAIN', `blob ${blob} could not be read, but has enough shards`, {
           hint: 'Try again.',
@@ -168,7 +169,8 @@ export async function proveLoss(
     (await left('frames')) < location.k && !(await storage.isReadable(location, true));
   const isLost =
     location.inconsistent === true || (await lacksFrames()) || (await storage.alteredShards(location)) === undefined;
-  const loss = !isLost ? 'none' : (await left('headers')) === 0 ? 'total' : 'partial';
+  let loss: Loss = 'none';
+  if (isLost) loss = (await left('headers')) === 0 ? 'total' : 'partial';
   checkDisks(diskSet);
   return loss;
 }
@@ -191,7 +193,10 @@ function append(pieces: Piece[], next: Piece): void {
   const joins =
     last !== undefined &&
     (last.data === undefined ? next.data === undefined : next.data !== undefined && last.bytes < PIECE_BYTES);
-  if (!joins) return void pieces.push(next);
+  if (!joins) {
+    pieces.push(next);
+    return;
+  }
   pieces[pieces.length - 1] = {
     bytes: last.bytes + next.bytes,
     data: last.data && next.data && Buffer.concat([last.data, next.data]),

@@ -5,7 +5,7 @@
  * one over all blobs, and frees nothing.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import type { BlobId } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId } from '../../../base/data/ids.js';
 import type { Location, ShardPlace } from '../../../base/data/location.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -124,7 +124,7 @@ class DiskPass {
     if (samePlace(place, here)) return;
     // If the row's place holds the shard too, both records are identical and the row can stay.
     const there =
-      place.disk !== 0 &&
+      place.disk !== NO_DISK &&
       diskSet.disk(place.disk) !== undefined &&
       (await storage.inspect(location, 'headers', [shard])).length === 0;
     if (there) return;
@@ -153,7 +153,7 @@ class DiskPass {
 async function put(index: IndexStore, location: Location, unreadable: readonly number[] = []): Promise<void> {
   const { blob, shards } = location;
   const bad = [...unreadable, ...disputedShards(location)];
-  const missing = shards.flatMap(({ disk }, shard) => (disk === 0 || bad.includes(shard) ? [shard] : []));
+  const missing = shards.flatMap(({ disk }, shard) => (disk === NO_DISK || bad.includes(shard) ? [shard] : []));
   await index.transact(async (tx) => {
     tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
     if (missing.length > 0) tx.put(endangeredKey(blob), encodeEndangered(missing));
@@ -199,12 +199,12 @@ async function blobPass(
     const shards = location.shards.map((place, shard) =>
       gone.has(shard) || !members.has(place.disk) ? MISSING : place,
     );
-    const now = { ...location, shards };
+    const updated = { ...location, shards };
     if (damage.length > 0 || shards.some((place, shard) => place !== location.shards[shard])) {
-      await put(index, now, unreadable);
+      await put(index, updated, unreadable);
     }
-    const left = shards.filter(({ disk }, shard) => disk !== 0 && !unreadable.includes(shard));
-    if (left.length < location.k && (await forgetIfKept(index, now))) continue;
+    const left = shards.filter(({ disk }, shard) => disk !== NO_DISK && !unreadable.includes(shard));
+    if (left.length < location.k && (await forgetIfKept(index, updated))) continue;
     if (left.length < shards.length) found.endangeredBlobs++;
     if (left.length < location.k) {
       found.lostBlobCount++;

@@ -73,7 +73,10 @@ export class Convert implements JobKind {
       await context.save(undefined);
       await pause(blobBytes);
     };
-    for (let idle = 0, hasWeakBlobs = false, obstacles: string[] = []; ;) {
+    let idle = 0;
+    let hasWeakBlobs = false;
+    let obstacles: string[] = [];
+    for (;;) {
       await this.#awaitWalks(context);
       await metadataStore.index.durable();
       const { files, bytes } = await classes.awaiting();

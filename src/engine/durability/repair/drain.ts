@@ -196,10 +196,8 @@ export class Drain implements JobKind {
   async #settle(context: JobContext): Promise<void> {
     const { clock } = this.#options;
     context.progress.message = 'freeing space';
-    for (
-      const endMs = clock.monotonicMs() + DRAIN_SETTLE_MS;
-      clock.monotonicMs() < endMs && (await this.#anyToFree());
-    ) {
+    const endMs = clock.monotonicMs() + DRAIN_SETTLE_MS;
+    while (clock.monotonicMs() < endMs && (await this.#anyToFree())) {
       await context.checkpoint();
       await clock.sleep(POLL_MS);
     }

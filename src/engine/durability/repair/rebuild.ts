@@ -10,6 +10,7 @@
  * Shard data stays in native code: one call reads and verifies k records, computes the missing shards and writes them.
  * If fewer than k records are intact, the intact frames of the others are used.
  */
+import { NO_DISK } from '../../../base/data/ids.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../../base/errors.js';
@@ -56,12 +57,12 @@ export class Rebuilder {
    */
   async rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<Rebuilt | undefined> {
     const { namespace, storage } = this.#options;
-    const now = await this.#write(location, shards, options);
-    if (now === undefined) return undefined;
-    const fresh = replacedShards(now.location, location);
+    const rebuilt = await this.#write(location, shards, options);
+    if (rebuilt === undefined) return undefined;
+    const fresh = replacedShards(rebuilt.location, location);
     let taken: boolean;
     try {
-      taken = await namespace.moved(location, now);
+      taken = await namespace.moved(location, rebuilt);
     } catch (error) {
       // It is unknown whether a row names the new records. The next start finds out.
       storage.leave();
@@ -72,12 +73,12 @@ export class Rebuilder {
       await storage.discard(fresh);
       return undefined;
     }
-    const moved = fresh.shards.flatMap(({ disk }, shard) => (disk === 0 ? [] : [shard]));
+    const moved = fresh.shards.flatMap(({ disk }, shard) => (disk === NO_DISK ? [] : [shard]));
     await this.#boundUnsynced();
     return {
-      missing: now.missing,
+      missing: rebuilt.missing,
       moved,
-      location: now.location,
+      location: rebuilt.location,
       bytes: moved.length * recordBytesOf(location.bytes, location.k),
     };
   }
@@ -95,8 +96,8 @@ export class Rebuilder {
     const { metadataStore, pins } = namespace;
     pins.pin(location.blob);
     try {
-      const now = await metadataStore.locations.find(location.blob);
-      if (now === undefined || !samePlaces(now, location)) return undefined;
+      const current = await metadataStore.locations.find(location.blob);
+      if (current === undefined || !samePlaces(current, location)) return undefined;
       if (location.codec === 0) return await storage.rebuild(location, shards, options);
       const healthy = (await metadataStore.index.get(endangeredKey(location.blob))) === undefined;
       return await storage.rebuild(location, shards, { ...options, healthy });

@@ -95,8 +95,8 @@ async function compareBlob(
     },
   );
   if (!recorded) {
-    const now = await locations.find(blob);
-    if (now !== undefined && now.digests === undefined) counts.uncomparedBlobs++;
+    const current = await locations.find(blob);
+    if (current !== undefined && current.digests === undefined) counts.uncomparedBlobs++;
     return;
   }
   counts.comparedBlobs++;

@@ -185,7 +185,10 @@ export class Scrub implements JobKind {
 
   async #awaitHeal(context: JobContext): Promise<void> {
     context.progress.message = 'waiting for heal';
-    for (; this.#options.isRepairing(); await this.#options.clock.sleep(POLL_MS)) await context.checkpoint();
+    while (this.#options.isRepairing()) {
+      await context.checkpoint();
+      await this.#options.clock.sleep(POLL_MS);
+    }
   }
 
   async #begin(context: JobContext): Promise<{ cursor: Cursor; damagedRows: number }> {
@@ -313,7 +316,7 @@ class DiskScrub {
       this.#seen.add(item.blob);
       if (item.state === 'bad' || !belongsTo(item, location)) {
         counts.badRecords++;
-        await this.#damaged(item.blob, item.shard);
+        await this.#reportDamage(item.blob, item.shard);
       }
     } else if (!(await this.#isKnown(item))) {
       await this.#doubt(item);
@@ -321,7 +324,7 @@ class DiskScrub {
     return item.bytes;
   }
 
-  async #damaged(blob: BlobId, shard: number): Promise<void> {
+  async #reportDamage(blob: BlobId, shard: number): Promise<void> {
     const { disks, log } = this.#options;
     log('warn', `scrub found shard ${shard} of blob ${blob} on disk ${this.#disk} damaged`, {
       blob,
@@ -390,7 +393,7 @@ class DiskScrub {
         const beginMs = clock.monotonicMs();
         if (await this.#isGone(location, shard)) {
           this.#cursor.counts.missingRecords++;
-          await this.#damaged(location.blob, shard);
+          await this.#reportDamage(location.blob, shard);
         }
         await this.#pace.after(clock.monotonicMs() - beginMs, 0, this.#wanted, this.#context);
         checked++;

@@ -11,6 +11,7 @@
  * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs
  * it after a start, and it first makes the index durable.
  */
+import { NO_DISK } from '../../../base/data/ids.js';
 import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Location } from '../../../base/data/location.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
@@ -88,19 +89,20 @@ async function isFollowed(options: StrandedOptions, record: FoundRecord): Promis
   if (location === undefined || place === undefined) return false;
   const isGood = async (where: Location, depth: 'headers' | 'frames'): Promise<boolean> =>
     (await storage.inspect(where, depth, [shard])).length === 0;
-  const isOffline = place.disk !== 0 && diskSet.disk(place.disk) === undefined;
-  if (place.disk !== 0 && !isOffline && (await isGood(location, 'frames'))) return false;
-  const now = {
+  const isOffline = place.disk !== NO_DISK && diskSet.disk(place.disk) === undefined;
+  if (place.disk !== NO_DISK && !isOffline && (await isGood(location, 'frames'))) return false;
+  const updated = {
     ...location,
     shards: location.shards.map((other, at) => (at === shard ? { disk, segment, offset } : other)),
   };
   // A place that may be good is replaced only by a verified one, because a power cut may have left a copy with just its
   // header. Until one is verified, both stay.
-  const isThere = isOffline || (place.disk !== 0 && (await isGood(location, 'headers')));
-  if (!(await isGood(now, isThere ? 'frames' : 'headers'))) return isThere;
+  const isThere = isOffline || (place.disk !== NO_DISK && (await isGood(location, 'headers')));
+  if (!(await isGood(updated, isThere ? 'frames' : 'headers'))) return isThere;
   // If the blob was moved concurrently, try again.
   return (
-    (await namespace.moved(location, { location: now, missing: missingShards(now) })) || isFollowed(options, record)
+    (await namespace.moved(location, { location: updated, missing: missingShards(updated) })) ||
+    isFollowed(options, record)
   );
 }
 

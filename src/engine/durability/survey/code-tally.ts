@@ -2,7 +2,7 @@
  * Sums up where blobs lie, in as much detail as is needed to say which losses they survive. Its size does not grow with
  * their number.
  */
-import type { DiskNumber } from '../../../base/data/ids.js';
+import { NO_DISK, type DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 
 /** The blobs of one class that have the same code, and lack the same number of shards. */
@@ -46,7 +46,7 @@ export class CodeTally {
     this.#codes.set(name, code);
     let inZones: Map<string, number> | undefined;
     for (const [shard, { disk }] of shards.entries()) {
-      if (disk === 0 || bad.includes(shard)) continue;
+      if (disk === NO_DISK || bad.includes(shard)) continue;
       code.disks.add(disk);
       const zone = this.zoneOf(disk);
       if (zone === undefined) continue;

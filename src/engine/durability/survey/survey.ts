@@ -11,7 +11,7 @@
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { attempt } from '../../../base/data/bytes.js';
-import type { BlobId, DiskNumber } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId, type DiskNumber } from '../../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
@@ -191,9 +191,9 @@ export async function rowLocation(index: IndexStore, blob: BlobId): Promise<Loca
 
 /** Whether the blob's row still has this shard in the same place as `location`. */
 export async function stillNamed(index: IndexStore, { blob, shards }: Location, shard: number): Promise<boolean> {
-  const now = (await rowLocation(index, blob))?.shards[shard];
+  const current = (await rowLocation(index, blob))?.shards[shard];
   const before = shards[shard];
-  return now !== undefined && before !== undefined && samePlace(now, before);
+  return current !== undefined && before !== undefined && samePlace(current, before);
 }
 
 /** The result of a count of all blobs. */
@@ -314,7 +314,7 @@ export async function measureDisks(
       const { storageClass = 0 } = location;
       if (codes !== undefined) codes.add(location, bad).bytes += location.bytes;
       for (const { disk } of location.shards) {
-        if (disk === 0) continue;
+        if (disk === NO_DISK) continue;
         const content = contents.get(disk) ?? { shards: 0, bytes: 0 };
         content.shards++;
         content.bytes += bytes;

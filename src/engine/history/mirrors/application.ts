@@ -100,7 +100,8 @@ export class Application {
       return value;
     });
     this.#steps++;
-    await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencies.clock.yield());
+    if (this.#steps % UNSETTLED_STEPS_MAX === 0) await changes.settled();
+    else await dependencies.clock.yield();
     return result;
   }
 
@@ -155,7 +156,8 @@ export class Application {
   async #endRemovedBuckets(): Promise<void> {
     const { metadataStore, clock } = this.dependencies;
     const holding = receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
-    for (const [at, bucket] of holding === 0 ? [] : [...metadataStore.buckets.values()].entries()) {
+    if (holding === 0) return;
+    for (const [at, bucket] of [...metadataStore.buckets.values()].entries()) {
       if ((await metadataStore.dirent(holding, goneName(bucket.directory))) !== undefined) {
         await this.#endBucket(bucket);
       }

@@ -138,9 +138,10 @@ export class ApplyStep {
     const base = this.plan.base ?? inconsistent('it has no base, but refers to one');
     if (place.kind === 'top') return this.#bind(id, 'base', this.plan.directory);
     const local = await this.#local(place);
-    const found = await (local.kind === 'name'
-      ? base.dirent(local.parent, local.name)
-      : olderVersion(base, local.bucket, local.key, local.version));
+    const found =
+      local.kind === 'name'
+        ? await base.dirent(local.parent, local.name)
+        : await olderVersion(base, local.bucket, local.key, local.version);
     this.#bind(id, 'base', found?.ino || inconsistent('the base lacks a file'));
   }
 
@@ -164,7 +165,8 @@ export class ApplyStep {
     const { activeInodes } = this.dependencies;
     if (!isDirectory(row.mode) && left.links > 0) return this.change.putInode(left);
     checkLockKept(locks, row, undefined, this.change.clockWatch.trustedMs);
-    await (isDirectory(row.mode) ? activeInodes.remove(this.change, left) : activeInodes.unlinked(this.change, left));
+    if (isDirectory(row.mode)) await activeInodes.remove(this.change, left);
+    else await activeInodes.unlinked(this.change, left);
   }
 
   /** Frees a place that holds the inode which an id has in the base. Returns true if the place holds `ino` instead. */
@@ -278,9 +280,8 @@ export class ApplyStep {
     if (!isRegular(row.mode) || start < cursor.offset || end > row.size) {
       inconsistent('data overlaps, or lies past the end of its file');
     }
-    const found = await (record.kind === 'share'
-      ? this.#shared(record, start)
-      : this.#extentsFor(record.kind, start, end));
+    const found =
+      record.kind === 'share' ? await this.#shared(record, start) : await this.#extentsFor(record.kind, start, end);
     this.#append(row, found.extents);
     if (record.kind === 'data') cursor.data += found.end - start;
     cursor.offset = found.end;

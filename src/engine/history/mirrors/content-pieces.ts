@@ -73,14 +73,17 @@ export async function piecesFrom(
   const unwritten =
     base !== undefined && isSameContent(file, base) ? await unwrittenUpTo(index, file, base, start) : start;
   if (unwritten > start) return { pieces: [keep({ start, end: unwritten })], end: unwritten };
-  const now = await file.state.extents(file.row, { start, end: file.row.size });
-  const compared = Math.min(now.end, base?.row.size ?? 0);
-  if (base === undefined || start >= compared) return { pieces: now.extents, end: now.end };
+  const current = await file.state.extents(file.row, { start, end: file.row.size });
+  const compared = Math.min(current.end, base?.row.size ?? 0);
+  if (base === undefined || start >= compared) return { pieces: current.extents, end: current.end };
   const old = await base.state.extents(base.row, { start, end: compared });
-  const end = old.end < compared ? old.end : now.end;
-  const kept = slices(now.extents, without(old.extents.map(spanOf), base.missing === undefined ? [] : [base.missing]))
+  const end = old.end < compared ? old.end : current.end;
+  const kept = slices(
+    current.extents,
+    without(old.extents.map(spanOf), base.missing === undefined ? [] : [base.missing]),
+  )
     .filter((extent) => isSame(extent, slices(old.extents, [spanOf(extent)])[0]))
     .map(spanOf);
-  const pieces = [...kept.map(keep), ...slices(now.extents, without([{ start, end }], kept))];
+  const pieces = [...kept.map(keep), ...slices(current.extents, without([{ start, end }], kept))];
   return { pieces: pieces.sort((a, b) => a.offset - b.offset), end };
 }

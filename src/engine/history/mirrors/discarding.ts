@@ -3,7 +3,7 @@ import { ignoreFailure } from '../../../base/errors.js';
 import { changedInode } from '../../../metadata/index/schema/inode-row.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
-import { grown } from '../../namespace/tree/directories.js';
+import { changedDirectory } from '../../namespace/tree/directories.js';
 import { asReceiver, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
 import { dropPlan } from './stored-plan.js';
 
@@ -47,7 +47,7 @@ function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverDepende
     const entry = name === undefined ? undefined : await change.dirent(row.parent, name);
     if (name === undefined || above === undefined || entry === undefined) return;
     change.deleteDirent(row.parent, name, entry);
-    change.putInode(grown(above, -1, -1, now));
+    change.putInode(changedDirectory(above, -1, -1, now));
     await activeInodes.remove(change, changedInode(row, { ctime: now }));
   });
 }

@@ -54,9 +54,10 @@ export class MirrorLinks {
   /** Returns the inode at a place, 0 for a delete marker, or undefined if the place is free. */
   async occupant(place: LocalPlace): Promise<Ino | undefined> {
     const { change } = this;
-    const found = await (place.kind === 'name'
-      ? change.dirent(place.parent, place.name)
-      : olderVersion(change, place.bucket, place.key, place.version));
+    const found =
+      place.kind === 'name'
+        ? await change.dirent(place.parent, place.name)
+        : await olderVersion(change, place.bucket, place.key, place.version);
     if (found?.ino === this.holding && this.holding !== 0) inconsistent('it uses a reserved name');
     return found?.ino;
   }
@@ -145,9 +146,10 @@ export class MirrorLinks {
   async #checkMove(row: InodeRow, to: InodeRow): Promise<void> {
     const { change } = this;
     const { buckets } = this.dependencies.metadataStore;
-    for (let at = to, depth = 0; at.ino !== this.top; at = await this.directory(at.parent)) {
-      depth++;
-      if (at.ino === row.ino || depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
+    let ancestor = to;
+    for (let depth = 1; ancestor.ino !== this.top; depth++) {
+      if (ancestor.ino === row.ino || depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
+      ancestor = await this.directory(ancestor.parent);
     }
     if (
       buckets.size > 0 &&

@@ -41,7 +41,9 @@ export async function knownMissingIn(
   if (lost.size === 0) return missing;
   await tree.walk(async ({ ino, type, place }) => {
     const row = type === S_IFREG ? await tree.state.linkedInode(ino) : undefined;
-    for (let start = 0; row !== undefined && start < row.size; await tree.pause()) {
+    if (row === undefined) return;
+    let start = 0;
+    while (start < row.size) {
       const { extents, end } = await metadataStore.exclusively(() => tree.state.extents(row, { start, end: row.size }));
       for (const { offset, bytes } of extents.filter((extent) => extent.kind === 'blob' && lost.has(extent.blob))) {
         const range = { start: offset, end: offset + bytes };
@@ -52,6 +54,7 @@ export async function knownMissingIn(
         }
       }
       start = end;
+      await tree.pause();
     }
   });
   return missing;

@@ -261,7 +261,8 @@ export class PoolMirrors implements api.MirrorStore {
           await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
         }
         if (phase !== undefined) {
-          await (phase === 'staging' ? discardReceipt(dependencies, directory, false) : this.#run(publication));
+          if (phase === 'staging') await discardReceipt(dependencies, directory, false);
+          else await this.#run(publication);
         }
         return phase !== undefined;
       }),

@@ -185,7 +185,8 @@ export class Publication {
       add,
       content: ({ row }) => add({ kind: 'keep', offset: 0, bytes: row.size }),
     });
-    await (to === undefined ? diff.removal() : diff.changes());
+    if (to === undefined) await diff.removal();
+    else await diff.changes();
     await application.apply(records);
     await application.sweep();
   }

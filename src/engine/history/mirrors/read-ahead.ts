@@ -50,7 +50,8 @@ interface Batch {
 /** Returns the bytes that a change adds to a batch, if they can be many. */
 function weightOf(change: StructureChange): number {
   if ('attributes' in change) return change.attributes.parts.length + change.attributes.target.length;
-  return change.kind === 'xattr' ? (change.value?.length ?? 0) : change.kind === 'bucket' ? BATCH_BYTES : 0;
+  if (change.kind === 'xattr') return change.value?.length ?? 0;
+  return change.kind === 'bucket' ? BATCH_BYTES : 0;
 }
 
 export class ReadAhead implements ChangeSink {
@@ -85,7 +86,9 @@ export class ReadAhead implements ChangeSink {
     });
     listing.catch(ignoreFailure);
     try {
-      for (let batch = await this.#next(); batch !== undefined; batch = await this.#next()) {
+      for (;;) {
+        const batch = await this.#next();
+        if (batch === undefined) break;
         yield* this.#changesOf(batch);
         this.#spare.push(...batch.buffers);
       }
@@ -108,7 +111,8 @@ export class ReadAhead implements ChangeSink {
   async content(file: SavedFile, base: SavedFile | undefined, place: Link): Promise<void> {
     const { metadataStore } = this.dependencies;
     await this.sharing?.begin(file, base, this.resumption.contentOffset);
-    for (let at = this.resumption.contentOffset; at < file.row.size; await this.#room()) {
+    let at = this.resumption.contentOffset;
+    while (at < file.row.size) {
       at = await metadataStore.exclusively(async () => {
         const { pieces, end } = await piecesFrom(metadataStore.index, file, base, at);
         for (const piece of pieces) {
@@ -121,6 +125,7 @@ export class ReadAhead implements ChangeSink {
         }
         return end;
       });
+      await this.#room();
     }
   }
 

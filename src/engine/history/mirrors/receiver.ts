@@ -269,12 +269,14 @@ export class Receiver implements Incoming<Received> {
     const { metadataStore, clock, checkRunning } = this.dependencies;
     const file = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.records);
     if (metadataStore.quotas.room(file.quota).inodes === Infinity) return;
-    for (let at = 0; at < file.size; await clock.yield()) {
+    let at = 0;
+    while (at < file.size) {
       checkRunning();
       for (const { record, bytes } of await readRecords(this.dependencies, file, at)) {
         this.#inodes += addedInodes(record);
         at += bytes;
       }
+      await clock.yield();
     }
   }
 
@@ -347,7 +349,8 @@ export class Receiver implements Incoming<Received> {
     const admission = await admit(metadataStore, options, await metadataStore.inode(directory));
     const { base, discards } = admission;
     if (base !== undefined && !discards) await checkUnchanged(dependencies, pathText(options.path), directory, base);
-    const same = adopted ? (discards ? undefined : base?.id) : holds?.snapshot;
+    const keptBaseId = discards ? undefined : base?.id;
+    const same = adopted ? keptBaseId : holds?.snapshot;
     const last = (): Snapshot | undefined => snapshots.all().find(({ id }) => id === same);
     if (last() === undefined) {
       await snapshots.createForMirror(discards ? 'before-receive' : 'receiving', (change, before) =>

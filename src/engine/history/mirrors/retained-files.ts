@@ -95,7 +95,8 @@ async function isSameFile(dependencies: ReceiverDependencies, old: SavedFile, ne
   if (fileType(mode) !== fileType(next.row.mode) || version !== next.row.version) return false;
   if (isDirectory(mode)) return true;
   if (!isRegular(mode) || size !== next.row.size || !sameTime(mtime, next.row.mtime)) return false;
-  for (let start = 0; start < size; await dependencies.clock.yield()) {
+  let start = 0;
+  while (start < size) {
     dependencies.checkRunning();
     const a = await runAt(dependencies, old, start);
     const b = await runAt(dependencies, next, start);
@@ -106,6 +107,7 @@ async function isSameFile(dependencies: ReceiverDependencies, old: SavedFile, ne
     if (a.kind !== 'lost' && b.kind === 'lost') return false;
     if (isRead && !(await bytesOf(old, a)).equals(await bytesOf(next, b))) return false;
     start = span.end;
+    await dependencies.clock.yield();
   }
   return true;
 }

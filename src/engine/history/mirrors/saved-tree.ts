@@ -187,12 +187,10 @@ export class SavedTree {
 
   async pathOf(place: NamePlace | VersionPlace): Promise<TreePath> {
     const path = place.kind === 'name' ? [place.name] : [];
-    for (
-      let at = await this.placeOfDirectory(directoryOf(place));
-      at.kind === 'name';
-      at = await this.placeOfDirectory(at.parent)
-    ) {
+    let at = await this.placeOfDirectory(directoryOf(place));
+    while (at.kind === 'name') {
       path.unshift(at.name);
+      at = await this.placeOfDirectory(at.parent);
     }
     return { path, ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }) };
   }

@@ -175,9 +175,9 @@ export class Sender implements PoolOutgoing {
     for (let at = start; at < file.row.size;) {
       const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
       for (const piece of pieces) {
-        for (const part of piece.kind === 'blob' && sharing !== undefined
-          ? await sharing.divide(file.row.ino, piece)
-          : [piece]) {
+        const parts =
+          piece.kind === 'blob' && sharing !== undefined ? await sharing.divide(file.row.ino, piece) : [piece];
+        for (const part of parts) {
           if (part.kind === 'inline' || (part.kind === 'blob' && part.blob !== GIVEN_UP)) bytes += part.bytes;
         }
       }

@@ -194,12 +194,11 @@ export class SpoolWriter {
     const chunk = buffer.subarray(start, start + bytes);
     const hash = hashOf(chunk);
     const from = this.#chunks.take(hash);
-    const original =
-      from === undefined
-        ? undefined
-        : from < this.#dataStart
-          ? await this.#readBack(from, bytes)
-          : buffer.subarray(from - this.#dataStart, start);
+    let original: Buffer | undefined;
+    if (from !== undefined) {
+      if (from < this.#dataStart) original = await this.#readBack(from, bytes);
+      else original = buffer.subarray(from - this.#dataStart, start);
+    }
     this.#openBytes = 0;
     if (from !== undefined && original?.subarray(0, bytes).equals(chunk) === true) {
       this.#dataBytes = start;
@@ -218,7 +217,7 @@ export class SpoolWriter {
     const { start, data } = this.#compared;
     if (from >= start && from + bytes <= start + data.length) return data.subarray(from - start);
     const ino = receivingAt(metadataStore, this.directory).receipt.data;
-    if ((await spoolRow(metadataStore, ino)).size < from + bytes) await this.#appended();
+    if ((await spoolRow(metadataStore, ino)).size < from + bytes) await this.#awaitAppend();
     const ahead = from >= start && from <= start + 2 * data.length ? Math.min(this.#chunkBytes, 4 * data.length) : 0;
     const read = await readSpool(
       this.dependencies,
@@ -262,7 +261,7 @@ export class SpoolWriter {
   async end(): Promise<void> {
     if (this.#openBytes > 0) await this.#endChunk();
     await this.#flush();
-    await this.#appended();
+    await this.#awaitAppend();
   }
 
   /** Keeps what was added if it can, and frees the memory. */
@@ -272,14 +271,14 @@ export class SpoolWriter {
     this.#data = undefined;
   }
 
-  async #appended(): Promise<void> {
+  async #awaitAppend(): Promise<void> {
     await this.#appending;
     if (this.#failure !== undefined) throw this.#failure;
   }
 
   /** Starts to append what is in memory. The caller fills the next buffer meanwhile. */
   async #flush(): Promise<void> {
-    await this.#appended();
+    await this.#awaitAppend();
     this.#endRun();
     if (this.#records.length === 0) return;
     const records = this.#records.view();
@@ -393,12 +392,14 @@ async function eachRecord(
   file: InodeRow,
   visit: (encoded: Buffer) => void,
 ): Promise<void> {
-  for (let at = 0; at < file.size; await dependencies.clock.yield()) {
+  let at = 0;
+  while (at < file.size) {
     dependencies.checkRunning();
     for (const encoded of await readEncoded(dependencies, file, at)) {
       visit(encoded);
       at += LENGTH_BYTES + encoded.length;
     }
+    await dependencies.clock.yield();
   }
 }
 
@@ -407,7 +408,8 @@ async function readEncoded(dependencies: ReceiverDependencies, file: InodeRow, o
   const firstBytes = LENGTH_BYTES + new ByteReader(chunk).u32();
   if (firstBytes > chunk.length) chunk = await readSpool(dependencies, file, offset, firstBytes);
   const records: Buffer[] = [];
-  for (const reader = new ByteReader(chunk); reader.remaining >= LENGTH_BYTES;) {
+  const reader = new ByteReader(chunk);
+  while (reader.remaining >= LENGTH_BYTES) {
     const length = reader.u32();
     if (length > reader.remaining && records.length > 0) break;
     records.push(reader.bytes(length));

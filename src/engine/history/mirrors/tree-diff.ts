@@ -67,7 +67,8 @@ export class TreeListing {
   async whole(only?: Link): Promise<void> {
     const row = await this.after.row(this.after.top);
     await this.node(row, { kind: 'top' });
-    await (only === undefined ? this.below(row.ino) : this.added(only));
+    if (only === undefined) await this.below(row.ino);
+    else await this.added(only);
   }
 
   protected async below(directory: Ino): Promise<void> {
@@ -121,7 +122,7 @@ export class TreeDiff extends TreeListing {
 
   async changes(): Promise<void> {
     await this.#locateDirectory(this.before.top);
-    await this.#eachChangedLink((old) => old && this.#removed(old));
+    await this.#eachChangedLink((old) => old && this.#emitRemoval(old));
     await this.#buckets();
     await this.#eachChangedLink(async (old, now) => {
       if (now === undefined) return;
@@ -141,7 +142,7 @@ export class TreeDiff extends TreeListing {
     const { before, sink } = this;
     const id = before.top;
     await this.#locateDirectory(id);
-    await before.eachLink(id, (link) => this.#removed(link, true));
+    await before.eachLink(id, (link) => this.#emitRemoval(link, true));
     if (before.buckets.get(id)?.versioning !== undefined) await sink.add({ kind: 'bucket', id, bucket: undefined });
     const row = await before.row(id);
     await sink.add({
@@ -177,8 +178,10 @@ export class TreeDiff extends TreeListing {
       for await (const key of this.#keys(table)) {
         if (!(await this.#survives(new KeyReader(key).number()))) continue;
         const old = await linkAt(this.before, key);
-        const now = await linkAt(this.after, key);
-        if (old?.ino !== now?.ino || (table === TABLES.version && !isDeepStrictEqual(old, now))) await visit(old, now);
+        const current = await linkAt(this.after, key);
+        if (old?.ino !== current?.ino || (table === TABLES.version && !isDeepStrictEqual(old, current))) {
+          await visit(old, current);
+        }
       }
     }
   }
@@ -203,12 +206,12 @@ export class TreeDiff extends TreeListing {
     return this.#located.has(old.ino);
   }
 
-  async #removed({ place, ino, type }: Link, all = false): Promise<void> {
+  async #emitRemoval({ place, ino, type }: Link, all = false): Promise<void> {
     const isGone = all || ino === 0 || (await this.after.member(ino)) === undefined;
     await this.#locateDirectory(directoryOf(place));
     if (!isGone || type === S_IFDIR) await this.#locateAt(ino, place);
     await this.sink.add({ kind: 'unlink', id: ino, place, isGone });
-    if (type === S_IFDIR && isGone) await this.before.eachLink(ino, (link) => this.#removed(link, all));
+    if (type === S_IFDIR && isGone) await this.before.eachLink(ino, (link) => this.#emitRemoval(link, all));
     else if (type !== S_IFDIR && !isGone && (await this.before.row(ino)).links > 1) this.#shared.add(ino);
   }
 
@@ -295,21 +298,26 @@ export class TreeDiff extends TreeListing {
     if (isDirectory(row.mode)) await this.#locateDirectory(row.ino);
     else if (!(await this.#locateFile(old))) return this.#deferred.add(row.ino);
     await sink.add({ kind: 'update', id: row.ino, attributes });
-    for (; next.done !== true; next = await xattrs.next()) await sink.add(next.value);
+    while (next.done !== true) {
+      await sink.add(next.value);
+      next = await xattrs.next();
+    }
   }
 
   async *#changedXattrs(old: InodeRow, row: InodeRow): AsyncGenerator<StructureChange, undefined> {
     const olds = xattrsOf(this.before.state, old);
     let other = (await olds.next()).value;
     for await (const { name, value } of xattrsOf(this.after.state, row)) {
-      for (; other !== undefined && other.name < name; other = (await olds.next()).value) {
+      while (other !== undefined && other.name < name) {
         yield { kind: 'xattr', name: other.name, value: undefined };
+        other = (await olds.next()).value;
       }
       if (other?.name !== name || !other.value.equals(value)) yield { kind: 'xattr', name, value };
       if (other?.name === name) other = (await olds.next()).value;
     }
-    for (; other !== undefined; other = (await olds.next()).value) {
+    while (other !== undefined) {
       yield { kind: 'xattr', name: other.name, value: undefined };
+      other = (await olds.next()).value;
     }
   }
 

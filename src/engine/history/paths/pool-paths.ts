@@ -24,7 +24,7 @@ import type { ObjectChanges } from '../../objects/object-changes.js';
 import { nameInKey } from '../snapshots/state-paths.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
-import { directory, entry, fresh, target, type Directories } from '../../namespace/tree/directories.js';
+import { directory, entry, newInodeRow, target, type Directories } from '../../namespace/tree/directories.js';
 import { makeDirectory, newRow, publishFile } from '../../namespace/tree/entries.js';
 import { descend, checkWritablePath } from '../../namespace/tree/mirror-directories.js';
 import type { Renames } from '../../namespace/tree/rename.js';
@@ -78,7 +78,7 @@ async function rowLike(
   now: Time,
 ): Promise<InodeRow> {
   const { uid, gid, mode } = old;
-  const row = fresh(
+  const row = newInodeRow(
     change,
     await directory(change, parent),
     undefined,

@@ -17,7 +17,7 @@ import type { Name } from '../snapshots/state-paths.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { checkNoNesting } from '../../namespace/tree/bucket-directories.js';
-import { directory, entry, grown, target } from '../../namespace/tree/directories.js';
+import { directory, entry, changedDirectory, target } from '../../namespace/tree/directories.js';
 import { addEntry } from '../../namespace/tree/entries.js';
 import { moveToQuota } from '../../namespace/tree/quota-moves.js';
 import { withIdentity, type Publication } from './inode-matcher.js';
@@ -88,7 +88,7 @@ export class EntryEditor {
 
   async #unname(change: MetadataTransaction, { parent, name }: Name, row: InodeRow, now: Time): Promise<void> {
     change.deleteDirent(parent, name, await entry(change, parent, name));
-    change.putInode(grown(await directory(change, parent), -1, isDirectory(row.mode) ? -1 : 0, now));
+    change.putInode(changedDirectory(await directory(change, parent), -1, isDirectory(row.mode) ? -1 : 0, now));
   }
 
   async #unlink(change: MetadataTransaction, place: Place, row: InodeRow, now: Time): Promise<void> {

@@ -87,7 +87,8 @@ export class InodeMatcher {
   /** Recognises the copy that an earlier rollback or restore has made. */
   async #hasExtents(source: InodeRow, row: InodeRow): Promise<boolean> {
     const { state, live, dependencies } = this.run;
-    for (let next: number | undefined = 0; next !== source.size; await this.run.pause()) {
+    let next: number | undefined = 0;
+    while (next !== source.size) {
       if (next === undefined) return false;
       const start: number = next;
       next = await dependencies.metadataStore.exclusively(async () => {
@@ -97,6 +98,7 @@ export class InodeMatcher {
           ? present.end
           : undefined;
       });
+      await this.run.pause();
     }
     return true;
   }

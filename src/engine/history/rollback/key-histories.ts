@@ -80,12 +80,14 @@ export class KeyHistories {
       }
       return;
     }
-    for (let start = versionKey(directory, prefix, 0); ; await this.run.pause()) {
+    let start = versionKey(directory, prefix, 0);
+    for (;;) {
       const [row] = await source.scan({ start, end: versionKey(directory, pastPrefix(prefix), 0), limit: 1 });
       if (row === undefined) return;
       const { key } = decodeVersion(row);
       yield { ...bucket, key };
       start = versionKey(directory, `${key}\0`, 0);
+      await this.run.pause();
     }
   }
 

@@ -24,13 +24,11 @@ export type RollbackDependencies = RestoreDependencies & { readonly clock: Pick<
 /** Returns a directory and those above it, as far as they exist. */
 export async function ancestors(tree: Pick<MetadataTransaction, 'inode'>, ino: Ino): Promise<Ino[]> {
   const found: Ino[] = [];
-  for (
-    let row = await tree.inode(ino);
-    row !== undefined && found.length < DIRECTORY_DEPTH_MAX;
-    row = await tree.inode(row.parent)
-  ) {
+  let row = await tree.inode(ino);
+  while (row !== undefined && found.length < DIRECTORY_DEPTH_MAX) {
     found.push(row.ino);
     if (row.ino === ROOT_INO) break;
+    row = await tree.inode(row.parent);
   }
   return found;
 }

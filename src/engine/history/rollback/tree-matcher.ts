@@ -109,7 +109,8 @@ export class TreeMatcher {
     const isAll = isWhole || inner.versions !== before.versions;
     const marked = isAll || (ino !== source.ino && this.#isFirstPass) ? ALL : (this.marks.of(source.ino) ?? []);
     const each = async (paths: StatePaths, of: Ino, action: (place: Place) => Promise<void>): Promise<void> => {
-      for await (const { name } of marked === ALL ? paths.entries(of) : [...marked].map((each) => ({ name: each }))) {
+      const entries = marked === ALL ? paths.entries(of) : [...marked].map((name) => ({ name }));
+      for await (const { name } of entries) {
         const place = { ...inner, parent: ino, name, path: [...path, name], oldParent: source };
         await this.#trying(
           place.path,
@@ -296,7 +297,9 @@ export class TreeMatcher {
     if (copy !== undefined && (await editor.link(source, copy, place))) return copy;
     const original = await this.run.dependencies.metadataStore.inode(source.ino);
     if (original !== undefined && hasName(original) && (await this.matchers.inodes.hasContent(source, original))) {
-      if (await (source.links > 1 ? editor.link(source, source.ino, place) : editor.moveBack(source, place))) {
+      const isBack =
+        source.links > 1 ? await editor.link(source, source.ino, place) : await editor.moveBack(source, place);
+      if (isBack) {
         return source.ino;
       }
     }

@@ -20,7 +20,8 @@ export async function* changedKeys(
   last: number,
   table: number,
 ): AsyncGenerator<Buffer, void, undefined> {
-  for (let from = first; ; await clock.yield()) {
+  let from = first;
+  for (;;) {
     const [next] = await source.scan(changeRange(from, last, 1));
     if (next === undefined) return;
     const { id } = parseChangeKey(next.key);
@@ -41,5 +42,6 @@ export async function* changedKeys(
       }
     }
     from = id + 1;
+    await clock.yield();
   }
 }

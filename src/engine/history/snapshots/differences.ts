@@ -124,7 +124,8 @@ class Differences {
   ): AsyncGenerator<{ entry: Entry; isFirst: boolean; isLast: boolean }, void, undefined> {
     const side = end === 'from' ? this.moves.before : this.moves.after;
     const walks: { directory: Entry; entries: AsyncGenerator<Entry, void, undefined> }[] = [];
-    for (let entry: Entry | undefined = first; entry !== undefined || walks.length > 0; await this.#pause()) {
+    let entry: Entry | undefined = first;
+    while (entry !== undefined || walks.length > 0) {
       if (entry !== undefined && this.moves.at(end, entry) === undefined) {
         yield { entry, isFirst: true, isLast: entry.type !== S_IFDIR };
         if (entry.type === S_IFDIR) walks.push({ directory: entry, entries: side.entries(entry.ino) });
@@ -132,6 +133,7 @@ class Differences {
       entry = (await walks.at(-1)?.entries.next())?.value ?? undefined;
       const ended = entry === undefined ? walks.pop() : undefined;
       if (ended !== undefined) yield { entry: ended.directory, isFirst: false, isLast: true };
+      await this.#pause();
     }
   }
 
@@ -160,8 +162,9 @@ class Differences {
     }
     const type = fileType(row.mode);
     if (ino === ROOT_INO) return yield { change: 'changed', type, path: [] };
-    const name =
-      type === S_IFDIR ? await after.directory(ino) : row.links > 1 ? undefined : await hintedName(after, row);
+    let name;
+    if (type === S_IFDIR) name = await after.directory(ino);
+    else if (row.links <= 1) name = await hintedName(after, row);
     if (name === undefined) this.#searched.set(ino, type === S_IFDIR ? 1 : row.links);
     else yield* this.#changed({ ...name, ino }, type);
   }

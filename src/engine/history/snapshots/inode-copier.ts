@@ -108,7 +108,8 @@ export class InodeCopier {
 
   /** Copies the S3 checksum and the list of parts. */
   async copyObjectRows(change: MetadataTransaction, source: InodeRow, ino: Ino): Promise<void> {
-    for (const keyOf of source.etag === '' ? [] : [objectKey, objectPartsKey]) {
+    if (source.etag === '') return;
+    for (const keyOf of [objectKey, objectPartsKey]) {
       const value = await this.state.get(keyOf(source.ino));
       if (value !== undefined) change.put(keyOf(ino), value);
     }

@@ -52,7 +52,8 @@ export class MovedKeys {
     await run.pause();
     if (isObject && key !== undefined) await run.trying(path, () => this.#put(row, path, toText(key), isPrivate));
     else if (!isFolder) run.omit(path, 'path', `it is no object, and the bucket "${bucket.name}" has moved`);
-    for await (const { name, ino } of isFolder ? this.paths.entries(row.ino) : []) {
+    const children = isFolder ? this.paths.entries(row.ino) : [];
+    for await (const { name, ino } of children) {
       const entry = await run.state.inode(ino);
       run.checkLive();
       await this.#below(
@@ -84,7 +85,10 @@ export class MovedKeys {
         checksum: stored && decodeObject(stored).checksum,
       },
     });
-    if (!isWritten) return void progress.unchanged++;
+    if (!isWritten) {
+      progress.unchanged++;
+      return;
+    }
     progress.files++;
     progress.bytes += size;
     if (dropsAcl) run.omit(path, 's3-acl', 'its S3 ACL is left out, because its bucket has moved');

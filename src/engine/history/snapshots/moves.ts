@@ -45,12 +45,13 @@ export class Moves {
     const { ino, type, parent, name } = gone;
     if (byInode.size >= this.movesMax || byInode.has(ino)) return;
     const old = await before.state.inode(ino);
-    const now = await after.state.inode(ino);
-    const to = now && (await hintedName(after, now));
-    if (old === undefined || now === undefined || to === undefined) return;
+    const current = await after.state.inode(ino);
+    const to = current && (await hintedName(after, current));
+    if (old === undefined || current === undefined || to === undefined) return;
     if ((await before.state.dirent(to.parent, to.name))?.ino === ino) return;
     // For a file with several names, only a move of the name in its row is recognised.
-    const from = isDirectory(old.mode) || (old.links === 1 && now.links === 1) ? gone : await hintedName(before, old);
+    const from =
+      isDirectory(old.mode) || (old.links === 1 && current.links === 1) ? gone : await hintedName(before, old);
     if (from !== undefined && isSameName(from, gone)) byInode.set(ino, { ino, type, from: { parent, name }, to });
   }
 
@@ -69,8 +70,8 @@ export class Moves {
       if (survives !== undefined) break;
       visited.push(at);
       const old = await this.before.directory(at);
-      const now = await this.after.directory(at);
-      if (old === undefined || now === undefined || !isSameName(old, now) || visited.includes(old.parent)) {
+      const current = await this.after.directory(at);
+      if (old === undefined || current === undefined || !isSameName(old, current) || visited.includes(old.parent)) {
         survives = false;
       } else {
         at = old.parent;

@@ -96,7 +96,8 @@ export class Restore {
     await this.#buckets.load();
     const sources = await this.#walk(from);
     const source = must(sources.at(-1), 'a walk begins at the root');
-    if (await (run.inPlace ? this.#restoreMoved(sources, from) : this.#copyToMoved(sources))) {
+    const isDone = run.inPlace ? await this.#restoreMoved(sources, from) : await this.#copyToMoved(sources);
+    if (isDone) {
       return { ...run.progress };
     }
     await checkWritablePath(this.dependencies.metadataStore, to);
@@ -225,9 +226,10 @@ export class Restore {
         path: to.slice(0, depth + 1),
       };
       const old = this.#run.inPlace ? olds[depth + 1] : undefined;
-      const { ino, isNew } = await (old === undefined
-        ? this.#plainParent(place, source, await this.#isExposed(olds, parents, source))
-        : this.#oldParent(old, { ...place, oldParent: olds[depth] ?? old }));
+      const { ino, isNew } =
+        old === undefined
+          ? await this.#plainParent(place, source, await this.#isExposed(olds, parents, source))
+          : await this.#oldParent(old, { ...place, oldParent: olds[depth] ?? old });
       if (isNew) made.push(ino);
       parents.push(await this.#row(ino));
     }

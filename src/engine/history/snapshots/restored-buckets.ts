@@ -124,9 +124,11 @@ export class RestoredBuckets {
     const { run } = this;
     const { buckets } = run.dependencies;
     run.checkLive();
-    for (const name of run.options.oldPermissions === true ? [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl] : []) {
-      if (saved.settings.get(name) !== live.settings.get(name)) {
-        await buckets.configure(live, name, saved.settings.get(name));
+    if (run.options.oldPermissions === true) {
+      for (const name of [ACCESS_SETTINGS.policy, ACCESS_SETTINGS.acl]) {
+        if (saved.settings.get(name) !== live.settings.get(name)) {
+          await buckets.configure(live, name, saved.settings.get(name));
+        }
       }
     }
     const bucket = buckets.get(saved.name) ?? live;

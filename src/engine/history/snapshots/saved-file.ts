@@ -97,7 +97,8 @@ export class SavedFile {
   /** @param found the extents before the range */
   async #lookUp({ start, end }: Span, onwards: boolean, found: Extent[]): Promise<Extent[]> {
     const { source, row } = this;
-    for (let at = start; ; await source.clock.yield()) {
+    let at = start;
+    for (;;) {
       const asked = this.#rangeAround({ start: at, end }, onwards);
       const { extents, end: reached } = await source.extents(row, asked);
       if (!onwards && reached < asked.end) this.#isFragmented = true;
@@ -110,6 +111,7 @@ export class SavedFile {
       source.resized(this);
       at = known.gather(at, end, found);
       if (at >= end) return found;
+      await source.clock.yield();
     }
   }
 

@@ -99,13 +99,15 @@ export class SavedState {
     if (this.id === Infinity) return this.source.scan({ start, end, limit });
     if (!this.full && traitsOf(start)?.saved !== 'always') return [];
     const found: Row[] = [];
-    for (let from = start; ; await this.clock.yield()) {
+    let from = start;
+    for (;;) {
       const { rows, next } = await this.#page({ start: from, end, limit });
       // The rows of younger inodes were never saved, and follow all others.
       const held = rows.filter(({ key }) => holdsRow(this, key));
       found.push(...held);
       if (next === undefined || held.length < rows.length || found.length >= limit) return found.slice(0, limit);
       from = next;
+      await this.clock.yield();
     }
   }
 

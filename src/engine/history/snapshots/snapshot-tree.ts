@@ -117,13 +117,11 @@ export class SnapshotFiles implements SnapshotTree {
 
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
     if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
-    const found = when(this.#directory(parent), (above) =>
-      name === '.'
-        ? parent
-        : name === '..'
-          ? above.parent
-          : when(this.#checked(this.#state.dirent(parent, name)), (row) => row?.ino),
-    );
+    const found = when(this.#directory(parent), (parentRow) => {
+      if (name === '.') return parent;
+      if (name === '..') return parentRow.parent;
+      return when(this.#checked(this.#state.dirent(parent, name)), (row) => row?.ino);
+    });
     return when(found, (ino) => (ino === undefined ? undefined : when(this.#row(ino), attributesOf)));
   }
 
@@ -162,7 +160,8 @@ export class SnapshotFiles implements SnapshotTree {
   async seek(ino: Ino, offset: number, whence: 'data' | 'hole'): Promise<number> {
     const row = await this.#row(ino);
     if (offset >= row.size) refuse('ENXIO', `offset ${offset} is past the end of the file`);
-    for (let at = offset; at < row.size; await this.options.clock.yield()) {
+    let at = offset;
+    while (at < row.size) {
       const { extents, end } = await this.#extents(row, { start: at, end: row.size });
       for (const extent of extents) {
         if (whence === 'data') return extent.offset;
@@ -171,6 +170,7 @@ export class SnapshotFiles implements SnapshotTree {
       }
       if (whence === 'hole' && at < end) return at;
       at = end;
+      await this.options.clock.yield();
     }
     return whence === 'hole' ? row.size : refuse('ENXIO', `only a hole follows offset ${offset}`);
   }

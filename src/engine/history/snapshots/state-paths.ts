@@ -46,13 +46,11 @@ export class StatePaths {
   /** Returns undefined if a damaged row hides one of the directories. */
   async pathOf(last: Name): Promise<string[] | undefined> {
     const names: string[] = [];
-    for (
-      let at: Name | undefined = last;
-      at !== undefined && names.length < DIRECTORY_DEPTH_MAX;
-      at = await this.directory(at.parent)
-    ) {
+    let at: Name | undefined = last;
+    while (at !== undefined && names.length < DIRECTORY_DEPTH_MAX) {
       names.push(at.name);
       if (at.parent === ROOT_INO) return names.reverse();
+      at = await this.directory(at.parent);
     }
     return undefined;
   }

@@ -105,7 +105,9 @@ function entriesOf({ mode, acl }: Grants): Acl {
 /** Returns to whom an entry applies, or undefined for the owner and the mask. */
 function granteeOf({ tag, id }: AclEntry, { gid }: Grants): string | undefined {
   if (tag === Tag.USER_OBJ || tag === Tag.MASK) return undefined;
-  return tag === Tag.OTHER ? 'others' : tag === Tag.USER ? `user ${id}` : `group ${tag === Tag.GROUP ? id : gid}`;
+  if (tag === Tag.OTHER) return 'others';
+  if (tag === Tag.USER) return `user ${id}`;
+  return `group ${tag === Tag.GROUP ? id : gid}`;
 }
 
 /**
@@ -133,7 +135,9 @@ export function aclWithin(wanted: Grants, limit: Grants): Acl {
   return entries.map((entry) => {
     const grantee = granteeOf(entry, wanted);
     if (grantee === undefined) return entry;
-    const cap = entry.tag === Tag.USER ? 7 : entry.tag === Tag.OTHER ? ofUnlisted : ofUnlistedUsers;
+    let cap = ofUnlistedUsers;
+    if (entry.tag === Tag.USER) cap = 7;
+    else if (entry.tag === Tag.OTHER) cap = ofUnlisted;
     // The mask limits the entry anyway, so the permissions beyond it may stay.
     const masked = entry.tag === Tag.OTHER ? 0 : ~(find(entries, Tag.MASK) ?? 7);
     return { ...entry, permissions: entry.permissions & (((allowed.get(grantee) ?? ofAnyone) & cap) | masked) };

@@ -212,7 +212,9 @@ export function getBucket(reader: ByteReader): CarriedBucket {
 
 function putShare(to: ByteWriter, { offset, bytes, node, from, inBase }: ShareChange): void {
   to.varint(offset).varint(bytes).varint(node).varint(from);
-  to.u8(inBase === undefined ? 0 : inBase.version === undefined ? 1 : 2);
+  // This byte counts the fields that follow: the path, and the version.
+  if (inBase === undefined) to.u8(0);
+  else to.u8(inBase.version === undefined ? 1 : 2);
   if (inBase !== undefined) putName(to, inBase.path.join('/'));
   if (inBase?.version !== undefined) putName(to, inBase.version.key).varint(inBase.version.id);
 }

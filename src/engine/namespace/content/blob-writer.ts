@@ -35,7 +35,8 @@ export class BlobWriter {
   }
 
   /**
-   * Has another node write a blob. Resolves with undefined after any failure, which `store` then overcomes or reports.
+   * Asks another node to write a blob. Resolves with undefined after any failure, which `store` then overcomes or
+   * reports.
    */
   async storeFrom(content: RemoteContent, storageClass: number): Promise<StoredBlob | undefined> {
     if (this.#storage.syncBlocked) return undefined;

@@ -62,7 +62,8 @@ export async function knownLostBlobs(
   const { index } = dependencies;
   const lost = new Set(await lostBorrowed(index, clock));
   for await (const rows of pages(index, tableRange(TABLES.endangered, PAGE_ROWS), clock)) {
-    for (const blob of rows.flatMap(({ key }) => attempt(() => parseBlobKey(key)) ?? [])) {
+    const decoded = rows.map(({ key }) => attempt(() => parseBlobKey(key))).filter((blob) => blob !== undefined);
+    for (const blob of decoded) {
       if (lost.size >= LOST_BLOBS_MAX) return lost;
       const row = await index.get(blobKey(blob));
       if (await isKnownLost(dependencies, row && decodeLocation(decodeLocationRow(row)))) lost.add(blob);

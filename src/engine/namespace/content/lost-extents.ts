@@ -51,7 +51,7 @@ export class LostExtents {
    */
   async replace(row: Row, pieces: readonly Piece[], storageClass: number): Promise<BlobId | undefined> {
     const { writer, commit } = this.options;
-    const known = pieces.flatMap(({ data }) => data ?? []);
+    const known = pieces.map(({ data }) => data).filter((data) => data !== undefined);
     const stored = known.length === 0 ? undefined : await writer.gather(known, storageClass);
     const blob = stored?.location.blob;
     let end = 0;

@@ -84,7 +84,7 @@ export class Space {
   repacker: (need: Need) => Promise<boolean> = async () => false;
   /** Moves shards to the disks that have more room than they can use. The pool sets it. */
   spreader: (need: Need) => Promise<boolean> = async () => false;
-  /** Has the other partitions of a cluster reclaim their space, which lies on the same stores. */
+  /** Asks the other partitions of a cluster to reclaim their space, which lies on the same stores. */
   othersReclaimer: Reclaimer = async () => false;
   /** By class, the sparse space on the disks that lies in unreadable blobs. It counts as live. The repacker sets it. */
   unreadableDiskBytes: ReadonlyMap<number, number> = new Map();

@@ -135,9 +135,9 @@ export class AttributeChanges {
           committed ?? this.#activeInodes.ghost(ino) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
         let newMode = mode === undefined ? row.mode : (row.mode & ~PERMISSION_BITS) | (mode & PERMISSION_BITS);
         if (mode === undefined && (uid !== undefined || gid !== undefined)) newMode &= ~privilegesLost(row, caller);
-        const now = changedInode(row, { atime: times?.atime, mtime: times?.mtime, mode: newMode, uid, gid, ctime });
+        const updated = changedInode(row, { atime: times?.atime, mtime: times?.mtime, mode: newMode, uid, gid, ctime });
         if (committed === undefined) {
-          this.#activeInodes.changeGhost(now);
+          this.#activeInodes.changeGhost(updated);
           return;
         }
         if (mode !== undefined) {
@@ -151,9 +151,9 @@ export class AttributeChanges {
         }
         // Many requests change nothing: the kernel repeats the times after a rename or link, and rsync and tar set the
         // existing mode and owner.
-        if (same(now, committed)) return;
+        if (same(updated, committed)) return;
         return when(mode === undefined ? undefined : this.#changeAcl(change, row, newMode), () => {
-          change.putInode(now);
+          change.putInode(updated);
         });
       }),
     );
@@ -180,7 +180,9 @@ export class AttributeChanges {
     const key = xattrKey(row.ino, ACCESS_ACL);
     return when(change.get(key), (value) => {
       if (value !== undefined) {
-        change.put(key, encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(value, 'xattr')), mode))));
+        const oldAcl = decodeAcl(decodeBytes(value, 'xattr'));
+        const newAcl = aclWithMode(oldAcl, mode);
+        change.put(key, encodeBytes(encodeAcl(newAcl)));
       }
     });
   }

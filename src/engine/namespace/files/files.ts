@@ -318,12 +318,12 @@ export class Files {
   flush(ino: Ino, handle: Handle): Awaitable<void> {
     const file = this.#file(ino, handle);
     const commits = file.writes && lasts(file.active);
-    return when(commits ? this.#closed(file) : undefined, () => {
+    return when(commits ? this.#commitOnClose(file) : undefined, () => {
       this.#reportToCloser(file);
     });
   }
 
-  #closed(file: OpenFile): Awaitable<void> {
+  #commitOnClose(file: OpenFile): Awaitable<void> {
     const { active } = file;
     const { committer, index, settings } = this.#options;
     return when(active.top === undefined ? undefined : committer.commit(active), () =>
@@ -354,11 +354,11 @@ export class Files {
       if (file.error !== undefined || file.lost !== undefined) this.#options.writeBack.reported(file);
       return;
     }
-    return when(this.#ended(active), () => this.#options.activeInodes.settle(active));
+    return when(this.#commitOrDiscard(active), () => this.#options.activeInodes.settle(active));
   }
 
   /** Commits the changes of an inode that is no longer open, or drops them if it has no name. */
-  #ended(active: ActiveInode): Awaitable<void> {
+  #commitOrDiscard(active: ActiveInode): Awaitable<void> {
     const { committer, writeBack } = this.#options;
     if (lasts(active)) return active.settledSequence < active.sequence ? committer.commit(active) : undefined;
     active.linkable = false;

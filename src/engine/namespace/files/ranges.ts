@@ -120,7 +120,7 @@ export class Ranges {
     // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.
     await this.#settle(active);
     const refused = writeBack.staleSizes.asking(active);
-    this.#changed(active, caller);
+    this.#noteContentChange(active, caller);
     const writeBuffer = writeBack.open(active);
     if (!mode.keepSize && end > writeBuffer.size) {
       writeBuffer.truncate(end);
@@ -168,7 +168,7 @@ export class Ranges {
     const { size: sourceBytes, allocatedBytes } = source.active.row;
     const dataBytes = Math.min(bytes, sourceBytes - source.offset) - Math.max(0, sourceBytes - allocatedBytes);
     if (target.offset >= target.active.size) this.#options.writeBack.checkReplacement(target.active, dataBytes);
-    this.#changed(target.active, caller);
+    this.#noteContentChange(target.active, caller);
     await this.#settle(target.active);
     const { metadataStore, onPackable, writeBack } = this.#options;
     writeBack.staleSizes.checkPut(target.active, target.offset);
@@ -230,7 +230,7 @@ export class Ranges {
    * Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is
    * root.
    */
-  #changed(active: ActiveInode, caller: Caller): void {
+  #noteContentChange(active: ActiveInode, caller: Caller): void {
     const writeBuffer = this.#options.writeBack.open(active);
     if (caller.datesContent !== true) {
       const now = this.#options.clock.now();

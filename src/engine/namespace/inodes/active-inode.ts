@@ -246,11 +246,13 @@ export function dateWriteBuffer(
 export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
   let seen = row;
   let allocatedBytes = row.allocatedBytes;
-  for (const writeBuffer of active === undefined ? [] : [active.committing, active.current]) {
-    if (writeBuffer === undefined) continue;
-    if (writeBuffer.cutOffset === 0) allocatedBytes = 0;
-    allocatedBytes += writeBuffer.liveBytes();
-    seen = withWriteBuffer(seen, writeBuffer, { size: writeBuffer.size, allocatedBytes });
+  if (active !== undefined) {
+    for (const writeBuffer of [active.committing, active.current]) {
+      if (writeBuffer === undefined) continue;
+      if (writeBuffer.cutOffset === 0) allocatedBytes = 0;
+      allocatedBytes += writeBuffer.liveBytes();
+      seen = withWriteBuffer(seen, writeBuffer, { size: writeBuffer.size, allocatedBytes });
+    }
   }
   return {
     ino: row.ino,

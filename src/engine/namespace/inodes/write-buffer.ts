@@ -81,11 +81,11 @@ export class WriteBuffer {
     this.size = size;
     this.sinceMs = sinceMs;
     this.ranges = new RangeMap((chunk, bytes) => {
-      this.#displaced(chunk, bytes);
+      this.#releaseBytes(chunk, bytes);
     });
   }
 
-  #displaced(chunk: Chunk, bytes: number): void {
+  #releaseBytes(chunk: Chunk, bytes: number): void {
     chunk.liveBytes -= bytes;
     if (chunk.liveBytes > 0 || chunk.state !== 'dirty') return;
     if (this.#windows?.get(this.#windowOf(chunk.base)) === chunk) return;

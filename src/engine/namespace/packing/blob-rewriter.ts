@@ -171,9 +171,9 @@ export class BlobRewriter {
     { usesReserve = false, mayLack = false, compresses = false }: RewriteOptions = {},
   ): Promise<T> {
     const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
-    const stored = await (usesReserve
-      ? writer.gatherIntoReserve(parts, storageClass, compresses)
-      : writer.gather(parts, storageClass));
+    const stored = usesReserve
+      ? await writer.gatherIntoReserve(parts, storageClass, compresses)
+      : await writer.gather(parts, storageClass);
     const { blob } = stored.location;
     const writeBackId = newWriteBackId();
     try {

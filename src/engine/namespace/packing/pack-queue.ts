@@ -165,7 +165,7 @@ export class PackQueue {
       const last = rows.at(-1);
       const ended = last === undefined || rows.length < CHANGE_STEP_ROWS;
       const end = ended ? Infinity : parseExtentKey(last.key).offset + 1;
-      const some = rows.flatMap((row) => packable(row) ?? []);
+      const some = rows.map((row) => packable(row)).filter((file) => file !== undefined);
       // Later commits report their inline extents themselves.
       if (small.count(ino) !== undefined || (start === 0 && !ended)) {
         const offsets = some.map(({ row }) => parseExtentKey(row.key).offset);
@@ -200,7 +200,8 @@ export class PackQueue {
   /** Removes files from the queue, unless they have gained small extents meanwhile. */
   async remove(files: readonly number[]): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    for (let at = 0; at < files.length; await clock.yield()) {
+    let at = 0;
+    while (at < files.length) {
       const rest = files.slice(at, at + CHANGE_STEP_ROWS);
       const { value: looked } = await metadataStore.change(async (change) => {
         // A step is bounded by rows, so it handles fewer files if they have many extents.
@@ -217,6 +218,7 @@ export class PackQueue {
         return rest.length;
       });
       at += looked;
+      await clock.yield();
     }
   }
 

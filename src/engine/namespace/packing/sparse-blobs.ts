@@ -61,7 +61,7 @@ export class SparseBlobs {
     this.#unreadable.set(blob, this.options.clock.monotonicMs() + REPACK_RETRY_MS);
   }
 
-  /** Has all blobs that are left out tried again. */
+  /** Allows another attempt at all blobs that were left out. */
   retryAll(): void {
     this.#unreadable.clear();
   }

@@ -154,7 +154,8 @@ export class Fetcher {
     const load = async (out: Buffer): Promise<void> => {
       this.#pins.pin(blob);
       try {
-        await (ahead ? this.#loadAhead(blob, range.offset, out) : this.load(blob, range.offset, out));
+        if (ahead) await this.#loadAhead(blob, range.offset, out);
+        else await this.load(blob, range.offset, out);
       } finally {
         this.#pins.unpin(blob);
       }
@@ -175,7 +176,8 @@ export class Fetcher {
     const location = this.#locations.known(blob) ?? (await this.#locations.find(blob));
     const load = (): Promise<void> => this.load(blob, offset, out);
     // A borrowed blob is on another partition's disks, which may not answer.
-    await (location?.loan === undefined ? this.readAhead.inOrder(location?.storageClass ?? 0, load) : load());
+    if (location?.loan === undefined) await this.readAhead.inOrder(location?.storageClass ?? 0, load);
+    else await load();
   }
 
   async #findAndLoad(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {

@@ -2,7 +2,7 @@
  * The committed storage classes and groups of disks, in memory. Each change is passed on to the storage layer, which
  * places the blobs.
  */
-import type { DiskNumber } from '../../../base/data/ids.js';
+import { NO_DISK, type DiskNumber } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { ClassRow } from '../../../metadata/index/schema/class-rows.js';
@@ -116,7 +116,9 @@ export class ClassSet implements ClassNames {
       );
     }
     if (storageClass !== wanted.number || k !== wanted.k || m !== wanted.m || blob < wanted.firstBlob) return false;
-    return wanted.group === '' || shards.every(({ disk }) => disk === 0 || this.#groups.get(disk) === wanted.group);
+    return (
+      wanted.group === '' || shards.every(({ disk }) => disk === NO_DISK || this.#groups.get(disk) === wanted.group)
+    );
   }
 
   /** Returns a text that changes whenever a new definition outdates the blobs of a class. */

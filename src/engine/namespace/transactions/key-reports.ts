@@ -47,8 +47,11 @@ export class KeyReports {
     { existed, marker }: Deleted,
     [old, row]: readonly (InodeRow | undefined)[],
   ): void {
-    const vacates =
-      row !== undefined ? undefined : old !== undefined ? 'version' : marker !== undefined ? 'marker' : undefined;
+    let vacates: 'version' | 'marker' | undefined;
+    if (row === undefined) {
+      if (old !== undefined) vacates = 'version';
+      else if (marker !== undefined) vacates = 'marker';
+    }
     const kind = cause?.way === 'lifecycle' ? 'LifecycleExpiration' : 'ObjectRemoved';
     if (version === undefined && marker !== undefined) {
       this.only({ ...at, name: `${kind}:DeleteMarkerCreated`, version: marker, cause });

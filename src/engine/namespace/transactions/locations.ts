@@ -7,7 +7,7 @@
  * not cache.
  */
 import { LRUCache } from 'lru-cache';
-import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
+import { NO_DISK, type BlobId, isBorrowed } from '../../../base/data/ids.js';
 import { type Location, contentBytesOf, type Loan } from '../../../base/data/location.js';
 import type { IndexStore, Transaction } from '../../../metadata/index/api/index-store.js';
 import {
@@ -93,7 +93,7 @@ export class Locations {
     const known = this.known(blob);
     if (known !== undefined) return known;
     const version = this.#version;
-    const row = await (isBorrowed(blob) ? borrowedRow(this.#index, blob) : this.#index.get(blobKey(blob)));
+    const row = isBorrowed(blob) ? await borrowedRow(this.#index, blob) : await this.#index.get(blobKey(blob));
     if (row === undefined) return undefined;
     const location = isBorrowed(blob)
       ? borrowedLocation(blob, decodeLoan(row))
@@ -137,10 +137,10 @@ export class Locations {
    * since.
    */
   registered(stored: StoredBlob): StoredBlob | undefined {
-    const now = this.expected(stored.location.blob);
+    const current = this.expected(stored.location.blob);
     this.#pendingBlobs.delete(stored.location.blob);
     this.onPlaced?.(stored.location);
-    return now === undefined || now.location === stored.location ? undefined : now;
+    return current === undefined || current.location === stored.location ? undefined : current;
   }
 
   /**
@@ -249,7 +249,7 @@ export class Locations {
  */
 function leftPlaces(before: Location, after: Location, fresh: Location): Location[] {
   return [replacedShards(before, after), replacedShards(fresh, after)].filter(({ shards }) =>
-    shards.some(({ disk }) => disk !== 0),
+    shards.some(({ disk }) => disk !== NO_DISK),
   );
 }
 
@@ -260,7 +260,7 @@ function leftPlaces(before: Location, after: Location, fresh: Location): Locatio
 export function endangeredShards(location: Location): number[] {
   const disputed = disputedShards(location);
   return location.shards.flatMap(({ disk }, shard) =>
-    disk === 0 || sharesDisk(location, shard) || disputed.includes(shard) ? [shard] : [],
+    disk === NO_DISK || sharesDisk(location, shard) || disputed.includes(shard) ? [shard] : [],
   );
 }
 

@@ -218,8 +218,9 @@ class Judgement {
       }
     }
     await new LockedEntries(change, (ino) => committed.inode(ino)).update(this.#outdated);
+    if (isExempt(change, 'replica')) return;
     // This comes last, because a transaction may take the last locked file out of a directory and then remove that.
-    for (const ino of isExempt(change, 'replica') ? [] : this.#moved) {
+    for (const ino of this.#moved) {
       await checkNothingLockedBelow(change, ino, this.nowMs);
       if (((await change.inode(ino))?.size ?? 0) > 0 && (await this.linked.below(ino)) > 0) {
         throw new LockError('the directory holds locked files');

@@ -35,9 +35,11 @@ export function guardMirrors(
   change: MetadataTransaction,
   committed: MirrorRows & { readonly splitBuckets: Trees },
 ): Awaitable<void> {
-  for (const [ino, row] of change.mirrors.interrupted.size === 0 ? [] : change.inodes) {
-    if ((row?.links ?? 0) === 0 && change.mirrors.interrupted.has(ino)) {
-      change.onCommit(() => change.mirrors.onAbandoned?.());
+  if (change.mirrors.interrupted.size > 0) {
+    for (const [ino, row] of change.inodes) {
+      if ((row?.links ?? 0) === 0 && change.mirrors.interrupted.has(ino)) {
+        change.onCommit(() => change.mirrors.onAbandoned?.());
+      }
     }
   }
   if (isExempt(change, 'replica') || isExempt(change, 'layout') || isExempt(change, 'repair')) return;

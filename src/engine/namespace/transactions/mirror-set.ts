@@ -75,7 +75,9 @@ export abstract class ReadOnlyTrees<Row> {
     let depth = 0;
     let found: number | undefined;
     const climbed = repeat(() => {
-      found = this.#rows.has(at) ? at : at === ROOT_INO ? 0 : cache.get(at);
+      if (this.#rows.has(at)) found = at;
+      else if (at === ROOT_INO) found = 0;
+      else found = cache.get(at);
       if (found !== undefined) return false;
       depth++;
       if (depth > DIRECTORY_DEPTH_MAX) return false;

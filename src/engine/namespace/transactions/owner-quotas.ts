@@ -216,8 +216,8 @@ export class OwnerQuotaChange {
     }
     if (change.quotas.enforced) {
       const joined = this.#joinedBytes?.get(owner) ?? 0;
-      const now = committed.usage(owner, row);
-      const limit = limitOfGrowth(row, committed.usage(owner), { ...now, bytes: now.bytes - joined }, joined);
+      const current = committed.usage(owner, row);
+      const limit = limitOfGrowth(row, committed.usage(owner), { ...current, bytes: current.bytes - joined }, joined);
       if (limit !== undefined) throw new QuotaError(ownerTitle(owner), limit);
     }
     change.put(ownerQuotaKey(owner), encodeOwnerQuota(row));

@@ -133,10 +133,12 @@ export class Directories {
    */
   #changeIn<T>(
     parent: Ino,
-    make: (change: MetadataTransaction, above: InodeRow, now: Time) => Awaitable<T>,
+    make: (change: MetadataTransaction, parentRow: InodeRow, now: Time) => Awaitable<T>,
   ): Awaitable<Committed<T>> {
     const now = this.#clock.now();
-    return this.#metadataStore.change((change) => when(directory(change, parent), (above) => make(change, above, now)));
+    return this.#metadataStore.change((change) =>
+      when(directory(change, parent), (parentRow) => make(change, parentRow, now)),
+    );
   }
 
   /**
@@ -145,27 +147,30 @@ export class Directories {
    */
   lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
     if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
-    if (name === '.') return this.#found(parent);
-    if (name === '..') return when(this.#activeInodes.row(parent), (row) => this.#found(row.parent));
-    return this.#named(parent, name, 0);
+    if (name === '.') return this.#lookUpInode(parent);
+    if (name === '..') return when(this.#activeInodes.row(parent), (row) => this.#lookUpInode(row.parent));
+    return this.#lookUpName(parent, name, 0);
   }
 
   /**
-   * @param gone the inode that the name led to a moment ago; the object store can replace it while the kernel has the
-   * directory locked
+   * @param gone the inode that the name led to a moment ago, or 0 at the first attempt. The object store can replace
+   * an inode even while the kernel has the directory locked.
    */
-  #named(parent: Ino, name: string, gone: Ino): Awaitable<Attributes | undefined> {
+  #lookUpName(parent: Ino, name: string, gone: Ino): Awaitable<Attributes | undefined> {
     return when(this.#metadataStore.dirent(parent, name), (dirent) => {
-      if (dirent === undefined || dirent.ino === gone) return this.#missed(parent);
-      return when(this.#found(dirent.ino), (attributes) => attributes ?? this.#named(parent, name, dirent.ino));
+      if (dirent === undefined || dirent.ino === gone) return this.#noSuchName(parent);
+      return when(
+        this.#lookUpInode(dirent.ino),
+        (attributes) => attributes ?? this.#lookUpName(parent, name, dirent.ino),
+      );
     });
   }
 
-  #missed(parent: Ino): Awaitable<undefined> {
+  #noSuchName(parent: Ino): Awaitable<undefined> {
     return when(this.check(parent), () => undefined);
   }
 
-  #found(ino: Ino): Awaitable<Attributes | undefined> {
+  #lookUpInode(ino: Ino): Awaitable<Attributes | undefined> {
     return when(this.#metadataStore.inode(ino), (row) => {
       // The inode was removed during the lookup.
       if (row === undefined) return undefined;
@@ -175,8 +180,7 @@ export class Directories {
   }
 
   /**
-   * Creates an inode and its name. `more` writes further rows in the same transaction, and `made` runs as an `onCommit`
-   * effect.
+   * Creates an inode and its name. `putExtraRows` runs in the same transaction, and `made` once that is committed.
    * @throws OperatingError EEXIST, ENOENT, ENOTDIR, …
    */
   make(
@@ -187,32 +191,37 @@ export class Directories {
     options: {
       rdev?: number;
       size?: number;
-      more?: (change: MetadataTransaction, row: InodeRow) => void;
+      putExtraRows?: (change: MetadataTransaction, row: InodeRow) => void;
       made?: (row: InodeRow) => void;
     } = {},
   ): Awaitable<Committed<InodeRow>> {
     checkName(name);
     const isDir = isDirectory(mode);
-    const make = (change: MetadataTransaction, above: InodeRow, defaultAcl: Acl | undefined, now: Time): InodeRow => {
-      const row = fresh(change, above, defaultAcl, mode, caller, now);
+    const create = (
+      change: MetadataTransaction,
+      parentRow: InodeRow,
+      defaultAcl: Acl | undefined,
+      now: Time,
+    ): InodeRow => {
+      const row = newInodeRow(change, parentRow, defaultAcl, mode, caller, now);
       row.parent = parent;
-      row.cookie = above.nextCookie;
+      row.cookie = parentRow.nextCookie;
       row.rdev = options.rdev ?? 0;
       row.size = options.size ?? 0;
       change.putInode(row);
-      change.count(1, 0);
-      change.putDirent(parent, name, { ino: row.ino, type: fileType(mode), cookie: above.nextCookie });
-      change.putInode(grown(above, 1, isDir ? 1 : 0, now, above.nextCookie + 1));
-      options.more?.(change, row);
+      change.count(1, 0); // One more inode, and no more bytes.
+      change.putDirent(parent, name, { ino: row.ino, type: fileType(mode), cookie: parentRow.nextCookie });
+      change.putInode(changedDirectory(parentRow, 1, isDir ? 1 : 0, now, parentRow.nextCookie + 1));
+      options.putExtraRows?.(change, row);
       change.onCommit(() => {
         this.#activeInodes.remember(row.ino);
         options.made?.(row);
       });
       return row;
     };
-    return this.#changeIn(parent, (change, above, now) =>
+    return this.#changeIn(parent, (change, parentRow, now) =>
       when(checkFree(change, parent, name), () =>
-        when(defaultAclOf(change, above, mode), (defaultAcl) => make(change, above, defaultAcl, now)),
+        when(defaultAclOf(change, parentRow, mode), (defaultAcl) => create(change, parentRow, defaultAcl, now)),
       ),
     );
   }
@@ -228,9 +237,9 @@ export class Directories {
     session: number,
     made: (row: InodeRow) => void,
   ): Awaitable<Committed<InodeRow>> {
-    return this.#changeIn(parent, (change, above, now) =>
-      when(defaultAclOf(change, above, mode), (defaultAcl) => {
-        const row = changedInode(fresh(change, above, defaultAcl, mode, caller, now), { links: 0 });
+    return this.#changeIn(parent, (change, parentRow, now) =>
+      when(defaultAclOf(change, parentRow, mode), (defaultAcl) => {
+        const row = changedInode(newInodeRow(change, parentRow, defaultAcl, mode, caller, now), { links: 0 });
         change.putInode(row);
         change.count(1, 0);
         change.put(orphanKey(row.ino), encodeNumber(session));
@@ -250,7 +259,7 @@ export class Directories {
     }
     return this.make(parent, name, S_IFLNK | 0o777, caller, {
       size: target.length,
-      more: (change, row) => {
+      putExtraRows: (change, row) => {
         change.put(symlinkKey(row.ino), encodeBytes(target));
       },
     });
@@ -267,7 +276,7 @@ export class Directories {
 
   link(ino: Ino, parent: Ino, name: string): Awaitable<Committed<InodeRow>> {
     checkName(name);
-    return this.#changeIn(parent, (change, above, now) =>
+    return this.#changeIn(parent, (change, parentRow, now) =>
       when(change.inode(ino), (row) => {
         // A file that has lost its last name cannot get a new one (linkat(2)).
         if (row === undefined || (!hasName(row) && this.#activeInodes.get(ino)?.linkable !== true)) {
@@ -275,26 +284,26 @@ export class Directories {
         }
         if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
         if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);
-        return when(checkFree(change, parent, name), () => this.#linked(change, row, above, name, now));
+        return when(checkFree(change, parent, name), () => this.#addLink(change, row, parentRow, name, now));
       }),
     );
   }
 
-  #linked(change: MetadataTransaction, row: InodeRow, above: InodeRow, name: string, now: Time): InodeRow {
+  #addLink(change: MetadataTransaction, row: InodeRow, parentRow: InodeRow, name: string, now: Time): InodeRow {
     const { ino } = row;
-    const quota = change.quotas.effective(above.quota);
+    const quota = change.quotas.effective(parentRow.quota);
     // A file counts in only one quota, and EXDEV makes programs such as mv copy it. An unnamed file joins the quota of
     // its first name.
     if (row.links > 0 && change.quotas.effective(row.quota) !== quota) {
       refuse('EXDEV', 'all names of a file must be in the same quota');
     }
     const flags = row.links > 0 ? row.flags | INODE_HAD_NAMES : row.flags;
-    const first = row.links === 0 ? { parent: above.ino, cookie: above.nextCookie } : {};
+    const first = row.links === 0 ? { parent: parentRow.ino, cookie: parentRow.nextCookie } : {};
     const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags, ...first });
     change.putInode(linked);
     if (row.links === 0) change.delete(orphanKey(ino));
-    change.putDirent(above.ino, name, { ino, type: fileType(row.mode), cookie: above.nextCookie });
-    change.putInode(grown(above, 1, 0, now, above.nextCookie + 1));
+    change.putDirent(parentRow.ino, name, { ino, type: fileType(row.mode), cookie: parentRow.nextCookie });
+    change.putInode(changedDirectory(parentRow, 1, 0, now, parentRow.nextCookie + 1));
     change.onCommit(() => {
       const active = this.#activeInodes.get(ino);
       if (active !== undefined) active.linkable = false;
@@ -304,31 +313,31 @@ export class Directories {
   }
 
   unlink(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, above, now) => this.unlinkIn(change, above, name, now));
+    return this.#changeIn(parent, (change, parentRow, now) => this.unlinkIn(change, parentRow, name, now));
   }
 
   /** Works like `unlink`, in the caller's transaction. */
-  unlinkIn(change: MetadataTransaction, above: InodeRow, name: string, now: Time): Awaitable<void> {
-    return when(entry(change, above.ino, name), (dirent) => {
+  unlinkIn(change: MetadataTransaction, parentRow: InodeRow, name: string, now: Time): Awaitable<void> {
+    return when(entry(change, parentRow.ino, name), (dirent) => {
       if (dirent.type === S_IFDIR) refuse('EISDIR', 'is a directory');
-      change.deleteDirent(above.ino, name, dirent);
-      change.putInode(grown(above, -1, 0, now));
+      change.deleteDirent(parentRow.ino, name, dirent);
+      change.putInode(changedDirectory(parentRow, -1, 0, now));
       return when(target(change, dirent), (row) => this.dropLink(change, row, now));
     });
   }
 
   rmdir(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, above, now) => this.rmdirIn(change, above, name, now));
+    return this.#changeIn(parent, (change, parentRow, now) => this.rmdirIn(change, parentRow, name, now));
   }
 
   /** Works like `rmdir`, in the caller's transaction. */
-  rmdirIn(change: MetadataTransaction, above: InodeRow, name: string, now: Time): Awaitable<void> {
-    return when(entry(change, above.ino, name), (dirent) => {
+  rmdirIn(change: MetadataTransaction, parentRow: InodeRow, name: string, now: Time): Awaitable<void> {
+    return when(entry(change, parentRow.ino, name), (dirent) => {
       if (dirent.type !== S_IFDIR) refuse('ENOTDIR', 'not a directory');
       checkNotBucket(this.#metadataStore.buckets, dirent.ino);
       return when(checkEmpty(change, dirent.ino), () => {
-        change.deleteDirent(above.ino, name, dirent);
-        change.putInode(grown(above, -1, -1, now));
+        change.deleteDirent(parentRow.ino, name, dirent);
+        change.putInode(changedDirectory(parentRow, -1, -1, now));
         return when(target(change, dirent), (row) =>
           this.#activeInodes.remove(change, changedInode(row, { ctime: now })),
         );
@@ -339,9 +348,14 @@ export class Directories {
   /** Removes one link from an inode other than a directory. */
   dropLink(change: MetadataTransaction, row: InodeRow, now: Time): Awaitable<void> {
     const left = changedInode(row, { links: row.links - 1, ctime: now });
-    if (left.links === 0 && change.unlinked === undefined) return this.#activeInodes.unlinked(change, left);
-    if (left.links === 0) change.unlinked?.add(left.ino);
-    change.putInode(left.links === 0 ? left : changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
+    if (left.links !== 0) {
+      change.putInode(changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
+      return;
+    }
+    if (change.unlinked === undefined) return this.#activeInodes.unlinked(change, left);
+    // This transaction collects the inodes that lose their last name, and deals with them later.
+    change.unlinked.add(left.ino);
+    change.putInode(left);
   }
 
   /**
@@ -352,8 +366,8 @@ export class Directories {
     return when(this.#activeInodes.row(ino), checkType);
   }
 
-  /** Passes the entries after `offset` to `room` until that returns false. */
-  list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
+  /** Passes the entries after `offset` to `offer` until that returns false. */
+  list(ino: Ino, offset: number, withAttributes: boolean, offer: (entry: DirectoryEntry) => boolean): Awaitable<void> {
     return when(this.check(ino), ({ parent }) => {
       const dots: [number, string, Ino][] = [
         [COOKIE_SELF, '.', ino],
@@ -361,12 +375,12 @@ export class Directories {
       ];
       for (const [cookie, name, dotIno] of dots) {
         if (offset >= cookie) continue;
-        if (!room({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, attributes: undefined })) return;
+        if (!offer({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, attributes: undefined })) return;
       }
       // A program can seek to any offset, and nothing follows the largest one.
       return offset === Number.MAX_SAFE_INTEGER
         ? undefined
-        : this.#listBehind(ino, Math.max(offset, COOKIE_PARENT), plus, room);
+        : this.#listAfter(ino, Math.max(offset, COOKIE_PARENT), withAttributes, offer);
     });
   }
 
@@ -374,7 +388,7 @@ export class Directories {
    * A damaged inode row must not hide the rest of its directory. A caller that asks for that inode alone gets the
    * error.
    */
-  #listed(ino: Ino): Awaitable<InodeRow | typeof DAMAGED | undefined> {
+  #inodeForListing(ino: Ino): Awaitable<InodeRow | typeof DAMAGED | undefined> {
     try {
       const inode = this.#metadataStore.inode(ino);
       return inode instanceof Promise ? inode.catch(damaged) : inode;
@@ -383,7 +397,12 @@ export class Directories {
     }
   }
 
-  #listBehind(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
+  #listAfter(
+    ino: Ino,
+    offset: number,
+    withAttributes: boolean,
+    offer: (entry: DirectoryEntry) => boolean,
+  ): Awaitable<void> {
     let after = offset;
     let rows: readonly Row[] = [];
     let at = 0;
@@ -392,30 +411,29 @@ export class Directories {
     return repeat(() => {
       const row = rows[at++];
       if (row === undefined) {
-        return (
-          more &&
-          when(this.#metadataStore.index.scan(orderRange(ino, after, limit)), (found) => {
-            rows = found;
-            at = 0;
-            more = found.length === limit;
-            limit = Math.min(2 * limit, LIST_ROWS_MAX);
-            return true;
-          })
-        );
+        if (!more) return false;
+        return when(this.#metadataStore.index.scan(orderRange(ino, after, limit)), (found) => {
+          rows = found;
+          at = 0;
+          more = found.length === limit;
+          limit = Math.min(2 * limit, LIST_ROWS_MAX);
+          return true;
+        });
       }
       after = parseOrderKey(row.key).cookie;
       const { ino: listed, name, type } = decodeOrder(row.value);
-      if (!plus) return room({ ino: listed, name, type, nextOffset: after, attributes: undefined });
-      return when(this.#listed(listed), (inode) => {
+      if (!withAttributes) return offer({ ino: listed, name, type, nextOffset: after, attributes: undefined });
+      return when(this.#inodeForListing(listed), (inode) => {
         // The inode was removed since the scan, but another one may have taken its place.
         if (inode === undefined) {
-          return when(this.#metadataStore.dirent(ino, name), (now) => {
-            if (now?.cookie !== after || now.ino === listed) return true;
-            return room({ ino: now.ino, name, type: now.type, nextOffset: after, attributes: undefined });
+          return when(this.#metadataStore.dirent(ino, name), (current) => {
+            // The entry is skipped unless another inode now has its name and its position.
+            if (current?.cookie !== after || current.ino === listed) return true;
+            return offer({ ino: current.ino, name, type: current.type, nextOffset: after, attributes: undefined });
           });
         }
         const attributes = inode === DAMAGED ? undefined : this.#attributes(inode);
-        const taken = room({ ino: listed, name, type, nextOffset: after, attributes });
+        const taken = offer({ ino: listed, name, type, nextOffset: after, attributes });
         if (taken && attributes !== undefined) this.#activeInodes.remember(listed);
         return taken;
       });
@@ -424,7 +442,7 @@ export class Directories {
 }
 
 /** Returns a directory's row after it gained or lost entries and subdirectories. */
-export function grown(
+export function changedDirectory(
   row: InodeRow,
   entries: number,
   subdirectories: number,
@@ -440,10 +458,12 @@ export function grown(
   return draft;
 }
 
-/** Returns the row of a new inode. Its owner, group, mode and ACLs follow from the caller and the directory `above`. */
-export function fresh(
+/**
+ * Returns the row of a new inode. Its owner, group, mode and ACLs follow from the caller and the directory `parentRow`.
+ */
+export function newInodeRow(
   change: MetadataTransaction,
-  above: InodeRow,
+  parentRow: InodeRow,
   defaultAcl: Acl | undefined,
   mode: number,
   caller: Caller,
@@ -451,27 +471,31 @@ export function fresh(
   ino = change.newIno(),
 ): InodeDraft {
   const isDir = isDirectory(mode);
-  const inherits = (above.mode & S_ISGID) !== 0;
+  const inheritsGroup = (parentRow.mode & S_ISGID) !== 0;
   const made = fileType(mode) === S_IFLNK ? { mode, flags: 0 } : inherit(change, defaultAcl, ino, mode, caller);
   const contexts = caller.contexts ?? [];
   for (const { name, value } of contexts) change.put(xattrKey(ino, name), encodeBytes(value));
-  const row = emptyInode(ino, isDir && inherits ? made.mode | S_ISGID : made.mode, now);
+  const row = emptyInode(ino, isDir && inheritsGroup ? made.mode | S_ISGID : made.mode, now);
   if (!isDir) row.links = 1;
   row.uid = caller.uid;
-  row.gid = inherits ? above.gid : caller.gid;
+  row.gid = inheritsGroup ? parentRow.gid : caller.gid;
   row.flags =
     made.flags |
     (contexts.length > 0 ? INODE_HAS_XATTRS : 0) |
-    (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0);
-  row.quota = above.quota === 0 ? 0 : change.quotas.effective(above.quota);
+    (isDir || isRegular(mode) ? parentRow.flags & INODE_CLASS_MASK : 0);
+  row.quota = parentRow.quota === 0 ? 0 : change.quotas.effective(parentRow.quota);
   return row;
 }
 
 /** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */
-export function defaultAclOf(change: MetadataTransaction, above: InodeRow, mode: number): Awaitable<Acl | undefined> {
-  return (above.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK
+export function defaultAclOf(
+  change: MetadataTransaction,
+  parentRow: InodeRow,
+  mode: number,
+): Awaitable<Acl | undefined> {
+  return (parentRow.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK
     ? undefined
-    : readDefaultAcl(change, above.ino);
+    : readDefaultAcl(change, parentRow.ino);
 }
 
 function readDefaultAcl(change: MetadataTransaction, ino: Ino): Awaitable<Acl | undefined> {
@@ -490,10 +514,9 @@ function inherit(
 ): { mode: number; flags: number } {
   if (defaultAcl === undefined) return { mode: mode & ~(umask & 0o777), flags: 0 };
   const inherited = inheritedAcl(defaultAcl, mode);
-  const rows = [
-    ...(isPlain(inherited.acl) ? [] : [[ACCESS_ACL, inherited.acl] as const]),
-    ...(isDirectory(mode) ? [[DEFAULT_ACL, defaultAcl] as const] : []),
-  ];
-  for (const [name, acl] of rows) change.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
-  return { mode: inherited.mode, flags: rows.length > 0 ? INODE_HAS_XATTRS : 0 };
+  const needsAccessAcl = !isPlain(inherited.acl);
+  const needsDefaultAcl = isDirectory(mode);
+  if (needsAccessAcl) change.put(xattrKey(ino, ACCESS_ACL), encodeBytes(encodeAcl(inherited.acl)));
+  if (needsDefaultAcl) change.put(xattrKey(ino, DEFAULT_ACL), encodeBytes(encodeAcl(defaultAcl)));
+  return { mode: inherited.mode, flags: needsAccessAcl || needsDefaultAcl ? INODE_HAS_XATTRS : 0 };
 }

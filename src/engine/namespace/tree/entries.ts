@@ -6,7 +6,14 @@ import { fileType, isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Owner } from '../api/object-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { defaultAclOf, type Directories, directory, fresh, grown, target as targetOf } from './directories.js';
+import {
+  defaultAclOf,
+  type Directories,
+  directory,
+  newInodeRow,
+  changedDirectory,
+  target as targetOf,
+} from './directories.js';
 
 const UMASK = 0o022;
 
@@ -24,7 +31,7 @@ export async function newRow(
 ): Promise<InodeRow> {
   const above = await directory(change, parent);
   const caller = { uid: owner.uid, gid: owner.gid, pid: 0, umask: UMASK };
-  const row = fresh(change, above, await defaultAclOf(change, above, mode), mode, caller, now, ino);
+  const row = newInodeRow(change, above, await defaultAclOf(change, above, mode), mode, caller, now, ino);
   row.writer = change.ownerQuotas.writerOf(owner.name);
   return row;
 }
@@ -46,7 +53,7 @@ export async function addEntry(
   const named = changedInode(row, { parent, cookie: cookie ?? above.nextCookie });
   change.putInode(named);
   change.putDirent(parent, name, { ino: row.ino, type: fileType(row.mode), cookie: named.cookie });
-  change.putInode(grown(above, added, isDirectory(row.mode) ? 1 : 0, now, above.nextCookie + added));
+  change.putInode(changedDirectory(above, added, isDirectory(row.mode) ? 1 : 0, now, above.nextCookie + added));
   return named;
 }
 

@@ -71,12 +71,10 @@ async function readsChanging(
   const names = key.split('/').slice(0, -1);
   const { directory, depth, mirror } = await descend(metadataStore, bucket, names);
   if (mirror !== undefined || !isTree || depth < names.length) return mirror === changing;
-  for (
-    let row = await metadataStore.inode(changing);
-    row !== undefined && row.parent !== row.ino;
-    row = await metadataStore.inode(row.parent)
-  ) {
+  let row = await metadataStore.inode(changing);
+  while (row !== undefined && row.parent !== row.ino) {
     if (row.parent === directory) return true;
+    row = await metadataStore.inode(row.parent);
   }
   return false;
 }

@@ -114,8 +114,10 @@ export class OwnerQuotaKeeper {
 
   async #work(): Promise<void> {
     const { metadataStore, clock, stopped } = this.options;
-    for (await clock.yield(); !stopped() && this.#counting().length > 0; await clock.yield()) {
+    await clock.yield();
+    while (!stopped() && this.#counting().length > 0) {
       await metadataStore.change((change) => this.#step(change));
+      await clock.yield();
     }
   }
 

@@ -85,10 +85,9 @@ export async function madePrivate(change: MetadataTransaction, row: InodeRow): P
   const mode = row.mode & ~0o077;
   const acl = mode === row.mode ? undefined : await xattrOf(change, row, ACCESS_ACL);
   if (acl !== undefined) {
-    change.put(
-      xattrKey(row.ino, ACCESS_ACL),
-      encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(acl, 'xattr')), mode))),
-    );
+    const oldAcl = decodeAcl(decodeBytes(acl, 'xattr'));
+    const newAcl = aclWithMode(oldAcl, mode);
+    change.put(xattrKey(row.ino, ACCESS_ACL), encodeBytes(encodeAcl(newAcl)));
   }
   return changedInode(row, { mode });
 }

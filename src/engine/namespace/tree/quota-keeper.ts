@@ -143,7 +143,8 @@ export class QuotaKeeper {
   async #sweepMarks(cleared: ReadonlySet<number>): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
     const isLeft = (): boolean => [...cleared].some((quota) => metadataStore.quotas.get(quota)?.state === 'clearing');
-    for (let next = 0; isLeft(); await clock.yield()) {
+    let next = 0;
+    while (isLeft()) {
       if (stopped()) return;
       const rows = await metadataStore.index.scan({
         ...tableRange(TABLES.inode, CHANGE_STEP_ROWS),
@@ -154,6 +155,7 @@ export class QuotaKeeper {
       const end = last === undefined || rows.length < CHANGE_STEP_ROWS;
       if (marked.length > 0 || end) await metadataStore.change((change) => sweepStep(change, cleared, marked, end));
       if (last !== undefined) next = parseNumberKey(last.key) + 1;
+      await clock.yield();
     }
   }
 }

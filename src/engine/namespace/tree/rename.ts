@@ -9,7 +9,7 @@ import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Directories } from './directories.js';
-import { checkEmpty, checkName, directory, entry, grown, target } from './directories.js';
+import { checkEmpty, checkName, directory, entry, changedDirectory, target } from './directories.js';
 import type { LinkedLocks } from '../transactions/linked-locks.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
@@ -151,7 +151,7 @@ export class Renames {
     return when(replaced === undefined ? 0 : this.#replace(change, replaced, isDir, now), (replacedDirectories) => {
       change.deleteDirent(from.parent, from.name, source);
       const left = when(directory(change, from.parent), (below) => {
-        change.putInode(grown(below, -1, -directories, now));
+        change.putInode(changedDirectory(below, -1, -directories, now));
         // Read again: both sides may be the same directory.
         return directory(change, to.parent);
       });
@@ -161,7 +161,7 @@ export class Renames {
         // does not see it twice.
         const cookie = replaced?.cookie ?? (from.parent === to.parent ? source.cookie : above.nextCookie);
         const nextCookie = Math.max(above.nextCookie, cookie + 1);
-        change.putInode(grown(above, entries, directories - replacedDirectories, now, nextCookie));
+        change.putInode(changedDirectory(above, entries, directories - replacedDirectories, now, nextCookie));
         change.putDirent(to.parent, to.name, { ino: source.ino, type: source.type, cookie });
         return this.#arrived(change, moved.ino, from.parent, { parent: to.parent, cookie }, now);
       });
@@ -200,8 +200,8 @@ export class Renames {
     change.putDirent(to.parent, to.name, { ...source, cookie: other.cookie });
     change.putDirent(from.parent, from.name, { ...other, cookie: source.cookie });
     const directories = (isDirectory(moved.mode) ? 1 : 0) - (isDirectory(back.mode) ? 1 : 0);
-    change.putInode(grown(await directory(change, from.parent), 0, -directories, now));
-    change.putInode(grown(await directory(change, to.parent), 0, directories, now));
+    change.putInode(changedDirectory(await directory(change, from.parent), 0, -directories, now));
+    change.putInode(changedDirectory(await directory(change, to.parent), 0, directories, now));
     await this.#arrived(change, moved.ino, from.parent, { parent: to.parent, cookie: other.cookie }, now);
     await this.#arrived(change, back.ino, to.parent, { parent: from.parent, cookie: source.cookie }, now);
   }

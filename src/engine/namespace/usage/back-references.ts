@@ -27,7 +27,9 @@ export async function backReferencesOf(
 ): Promise<BackReference[]> {
   const found: BackReference[] = [];
   for await (const rows of pages(from, backReferenceRange(blob, CHANGE_STEP_ROWS), clock)) {
-    found.push(...rows.flatMap((row) => attempt(() => decodeBackReference(row)) ?? []));
+    found.push(
+      ...rows.map((row) => attempt(() => decodeBackReference(row))).filter((reference) => reference !== undefined),
+    );
     if (found.length >= CONVERT_EXTENTS_MAX) break;
   }
   return found.slice(0, CONVERT_EXTENTS_MAX);

@@ -86,7 +86,8 @@ export class Meter {
       }
     }
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.unmeasuredBlob, MEASURE_STEP_BLOBS))) {
-      for (const blob of rows.flatMap(({ key }) => attempt(() => parseNumberKey(key)) ?? [])) {
+      const decoded = rows.map(({ key }) => attempt(() => parseNumberKey(key))).filter((blob) => blob !== undefined);
+      for (const blob of decoded) {
         if (stopped()) return;
         await this.#measure(blob);
       }
@@ -160,7 +161,9 @@ export class Meter {
     for (const { range, element } of tables) {
       for await (const rows of pages(metadataStore.index, range, clock)) {
         if (stopped()) return;
-        const blobs = rows.flatMap(({ key }) => attempt(() => parseLoanKey(key)[element]) ?? []);
+        const blobs = rows
+          .map(({ key }) => attempt(() => parseLoanKey(key)[element]))
+          .filter((blob) => blob !== undefined);
         await metadataStore.cleanUp(async (change) => {
           for (const blob of blobs) {
             if (isPartlyUsed(await usageOf(change, blob))) change.usage.outdate(blob);

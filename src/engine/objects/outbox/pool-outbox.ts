@@ -155,8 +155,10 @@ export class PoolOutbox implements Outbox {
       const isSame = settings.get(REPLICATION_SETTING) === bucket.settings.get(REPLICATION_SETTING);
       // Versions may still be pending from an earlier rule, and no scan has looked for them while there was none.
       const named = new Set(rulesOf(bucket).replication.flatMap(({ target, enabled }) => (enabled ? target : [])));
-      for (const { target, enabled, existing } of isSame ? [] : (replication ?? [])) {
-        if (enabled && (existing || !named.has(target)) && find(target) !== undefined) queues.beginScan(target);
+      if (!isSame) {
+        for (const { target, enabled, existing } of replication ?? []) {
+          if (enabled && (existing || !named.has(target)) && find(target) !== undefined) queues.beginScan(target);
+        }
       }
       queues.finish();
       return rulesOf(buckets.putIn(change, { ...bucket, settings }));
@@ -179,7 +181,8 @@ export class PoolOutbox implements Outbox {
       return generation === present ? state : 'pending';
     });
     if (states.length === 0) return undefined;
-    return states.includes('failed') ? 'FAILED' : states.includes('pending') ? 'PENDING' : 'COMPLETED';
+    if (states.includes('failed')) return 'FAILED';
+    return states.includes('pending') ? 'PENDING' : 'COMPLETED';
   }
 
   async awaitsCopy({ directory }: Bucket, key: string, version: number): Promise<boolean> {
@@ -233,13 +236,17 @@ export class PoolOutbox implements Outbox {
         for (const event of reports.events) await emitter.raise(event);
         return raiseFileEvents(this.#parts, emitter);
       }
-      for (const { parent, name } of walks.size === 0 ? [] : change.names.values()) {
-        const old = await change.before((await metadataStore.dirent(parent, name))?.ino ?? 0);
-        if (old !== undefined) await walks.overtake(emitter, parent, name, old);
+      if (walks.size > 0) {
+        for (const { parent, name } of change.names.values()) {
+          const old = await change.before((await metadataStore.dirent(parent, name))?.ino ?? 0);
+          if (old !== undefined) await walks.overtake(emitter, parent, name, old);
+        }
       }
-      for (const ino of written.size === 0 ? [] : change.inodes.keys()) {
-        const old = written.has(ino) ? await change.before(ino) : undefined;
-        if (old !== undefined) await written.announce(emitter, old);
+      if (written.size > 0) {
+        for (const ino of change.inodes.keys()) {
+          const old = written.has(ino) ? await change.before(ino) : undefined;
+          if (old !== undefined) await written.announce(emitter, old);
+        }
       }
       for (const event of reports.events) await emitter.raise(event);
     });
@@ -248,9 +255,8 @@ export class PoolOutbox implements Outbox {
   async #emit(change: MetadataTransaction, body: (emitter: Emitter) => Promise<void>): Promise<void> {
     const queues = new QueueChange(this.#queues, change);
     const { clock, metadataStore } = this.#options;
-    await body(
-      new Emitter(queues, this.#listeners, Math.floor(toMs(clock.now())), metadataStore.features.has('event-metadata')),
-    );
+    const nowMs = Math.floor(toMs(clock.now()));
+    await body(new Emitter(queues, this.#listeners, nowMs, metadataStore.features.has('event-metadata')));
     queues.finish();
   }
 

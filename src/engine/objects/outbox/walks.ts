@@ -91,7 +91,8 @@ export class Walks {
   /** Raises the events that a walk would have raised for an object, which is about to lose its name. */
   async overtake(emitter: Emitter, parent: Ino, name: string, row: InodeRow): Promise<void> {
     const { before, bucketAt } = this.#options;
-    for (const { walk, names } of isObject(row) ? await this.#above(parent, name) : []) {
+    if (!isObject(row)) return;
+    for (const { walk, names } of await this.#above(parent, name)) {
       if (names.join('/') + (isDirectory(row.mode) ? '/' : '') >= walk.next) {
         await this.#announce(emitter, walk, names, row, await placeOf(before, bucketAt, parent, name));
       }
@@ -192,11 +193,8 @@ export class Walks {
     const { before } = this.#options;
     const found: { walk: EventWalkRow; names: string[] }[] = [];
     const passed: InodeRow[] = [];
-    for (
-      let row = this.#movesOf.size === 0 ? undefined : await before.inode(parent);
-      row;
-      row = await before.inode(row.parent)
-    ) {
+    let row = this.#movesOf.size === 0 ? undefined : await before.inode(parent);
+    while (row !== undefined) {
       for (const serial of this.#movesOf.get(row.ino) ?? []) {
         const walk = this.#bySerial.get(serial);
         const names = [name];
@@ -205,6 +203,7 @@ export class Walks {
       }
       if (row.parent === row.ino || passed.length >= DIRECTORY_DEPTH_MAX) break;
       passed.push(row);
+      row = await before.inode(row.parent);
     }
     return found;
   }

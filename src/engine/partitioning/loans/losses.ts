@@ -117,7 +117,10 @@ export class Losses {
     const lost = new Map<number, BlobId[]>();
     if (!metadataStore.features.has('loans')) return lost;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock)) {
-      for (const blob of rows.flatMap(({ key }) => readable(this.dependencies, key, parseBlobKey) ?? [])) {
+      const decoded = rows
+        .map(({ key }) => readable(this.dependencies, key, parseBlobKey))
+        .filter((blob) => blob !== undefined);
+      for (const blob of decoded) {
         for (const borrower of await borrowersOf(metadataStore.index, blob)) {
           const own = lost.get(borrower) ?? [];
           if (own.length < LOST_LOANS_MAX && (await this.#isLost(blob, undefined))) lost.set(borrower, [...own, blob]);

@@ -167,9 +167,10 @@ export class PoolLoans implements Loans {
         const origins = await this.#link.call(from, 'origins', step);
         for (const lender of new Set(origins.map((origin) => origin.lender))) {
           const own = origins.filter((origin) => origin.lender === lender);
-          const found = await (lender === partition
-            ? this.#takeBack(own, writeBackId)
-            : this.#borrower.borrow(lender, own, writeBackId));
+          const found =
+            lender === partition
+              ? await this.#takeBack(own, writeBackId)
+              : await this.#borrower.borrow(lender, own, writeBackId);
           if (lender !== partition) lenders.add(lender);
           for (const [at, origin] of origins.entries()) {
             if (origin.lender === lender) {

@@ -175,7 +175,7 @@ export class BucketCopies {
   }
 
   /**
-   * Has replication search the keys from `start` on for versions that lack a copy. A running search keeps what it has
+   * Makes replication search the keys from `start` on for versions that lack a copy. A running search keeps what it has
    * not reached.
    */
   #scan(change: MetadataTransaction, bucket: Bucket, start = ''): void {

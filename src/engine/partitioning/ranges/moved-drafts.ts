@@ -31,7 +31,8 @@ export async function sendDraft<T>(
   const { row, tail } = content.contents();
   const extents: Extent[] = [];
   let bytes = 0;
-  for await (const extent of row === undefined ? [] : reader.of(row)) {
+  const storedExtents = row === undefined ? [] : reader.of(row);
+  for await (const extent of storedExtents) {
     extents.push(extent);
     bytes += bytesOf({ kind: 'extent', extent });
     if (extents.length > MOVE_BATCH_RECORDS || bytes > MOVE_BATCH_BYTES) {

@@ -61,7 +61,8 @@ export interface Cursor {
 }
 
 function inTheWay(names: readonly string[]): never {
-  return refuse('EEXIST', `the other partition has a file in the way of ${JSON.stringify(toText(names.join('/')))}`);
+  const path = toText(names.join('/'));
+  return refuse('EEXIST', `the other partition has a file in the way of ${JSON.stringify(path)}`);
 }
 
 export class RecordStep {

@@ -104,10 +104,10 @@ async function* removals(
   for (const directory of open.reverse()) yield directoryRemoval(dependencies, top, span, directory);
   for await (const { key } of rows.escaped()) {
     yield async (change) => {
-      for (
-        const names = escapedPathOf(key);
-        names.length > 0 && (await removeEntry(dependencies, change, top, names));
-      ) {
+      const names = escapedPathOf(key);
+      while (names.length > 0) {
+        const isRemoved = await removeEntry(dependencies, change, top, names);
+        if (!isRemoved) break;
         names.pop();
       }
     };

@@ -32,8 +32,9 @@ export class SpanWriter {
       const left = records.map((record) =>
         record.kind === 'extent' ? { ...record, extent: localExtent(record.extent, borrowed) } : record,
       );
-      for (; left.length > 0; await clock.yield()) {
+      while (left.length > 0) {
         left.splice(0, await this.#step(left.slice(0, CHANGE_STEP_ROWS), nextId));
+        await clock.yield();
       }
     } finally {
       objects.uploads.changed();

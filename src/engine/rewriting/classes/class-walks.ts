@@ -202,7 +202,8 @@ export class WalkStep {
     const cut = last && inodeOfExtent(last.key, cursor);
     const isLarge = cut !== undefined && rows.every(({ key }) => inodeOfExtent(key, cursor) === cut);
     const wrongBytes = new Map<number, number>(isLarge ? [[cut, 1]] : []);
-    for (const { ino, extent } of rows.flatMap((row) => blobUserOf(metadataStore, row) ?? [])) {
+    const decoded = rows.map((row) => blobUserOf(metadataStore, row)).filter((user) => user !== undefined);
+    for (const { ino, extent } of decoded) {
       const row = await this.#inode(ino);
       const location = await locationOf(metadataStore, extent.blob);
       if (

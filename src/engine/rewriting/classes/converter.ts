@@ -170,7 +170,8 @@ class Pass {
       limit: CONVERT_SCAN_ROWS,
     })) {
       await this.#count(rows.length);
-      for (const user of rows.flatMap((row) => blobUserOf(metadataStore, row) ?? [])) {
+      const decoded = rows.map((row) => blobUserOf(metadataStore, row)).filter((user) => user !== undefined);
+      for (const user of decoded) {
         const location = await locationOf(metadataStore, user.extent.blob);
         if (location !== undefined && !classes.matches(location, wanted)) {
           yield { user, storageClass: classes.get(wanted ?? location.storageClass).number };

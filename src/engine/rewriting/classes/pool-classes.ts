@@ -198,12 +198,14 @@ export class PoolClasses {
 
   async #walk(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
-    for (await clock.yield(); !stopped() && (await this.hasWalks()); await clock.yield()) {
+    await clock.yield();
+    while (!stopped() && (await this.hasWalks())) {
       await metadataStore.change(async (change) => {
         const step = new WalkStep(metadataStore, change);
         await step.run();
         change.onCommit(() => (this.visited += step.visited));
       });
+      await clock.yield();
     }
   }
 

@@ -87,7 +87,9 @@ export class Pass {
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), {
       yield: pause,
     })) {
-      yield rows.flatMap((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below) ?? []);
+      yield rows
+        .map((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below))
+        .filter((user) => user !== undefined);
     }
   }
 
@@ -187,11 +189,12 @@ export class Pass {
 
     const unique = without(spans, duplicates);
     const uniqueBytes = bytesOfSpans(unique);
-    const obstacle = waiting.refersTo(blob)
-      ? 'changing'
-      : uniqueBytes === 0 || run.dryRun
-        ? undefined
-        : await this.#lackOfRoom(storageClass, waiting.bytes + uniqueBytes);
+    let obstacle: Obstacle | undefined;
+    if (waiting.refersTo(blob)) {
+      obstacle = 'changing';
+    } else if (uniqueBytes !== 0 && !run.dryRun) {
+      obstacle = await this.#lackOfRoom(storageClass, waiting.bytes + uniqueBytes);
+    }
     // The unique chunks serve as originals at once, whether or not they move.
     if (run.dryRun || obstacle !== undefined || chunks.length > 0) await table.record(blob, run.number, chunks);
     if (run.dryRun) {

@@ -36,7 +36,8 @@ export async function countSavedBytes(metadataStore: MetadataStore, pause: () =>
     }
   };
   for await (const rows of pages(index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause })) {
-    for (const { blob, bytes } of rows.flatMap((row) => blobExtentOf(metadataStore, row) ?? [])) {
+    const decoded = rows.map((row) => blobExtentOf(metadataStore, row)).filter((extent) => extent !== undefined);
+    for (const { blob, bytes } of decoded) {
       if (!counted.has(blob) && (await index.get(referencesKey(blob))) === undefined) continue;
       const seen = counted.get(blob) ?? { references: await referencesTo(metadataStore, blob), extents: 0, bytes: 0 };
       counted.set(blob, seen);

@@ -51,7 +51,7 @@ class KeyBuilder {
 
   /** Appends an escaped byte string, which other elements may follow. */
   bytes(value: Uint8Array): this {
-    for (let i = 0; i < value.length; i++) this.#escaped(value[i] ?? 0);
+    for (let i = 0; i < value.length; i++) this.#appendEscaped(value[i] ?? 0);
     const at = this.#room(2);
     scratch[at] = ESCAPE;
     scratch[at + 1] = TERMINATOR;
@@ -63,7 +63,7 @@ class KeyBuilder {
     for (let i = 0; i < value.length; i++) {
       const byte = value.charCodeAt(i);
       assert(byte <= 0xff, 'not a string of bytes');
-      this.#escaped(byte);
+      this.#appendEscaped(byte);
     }
     const at = this.#room(2);
     scratch[at] = ESCAPE;
@@ -71,7 +71,7 @@ class KeyBuilder {
     return this;
   }
 
-  #escaped(byte: number): void {
+  #appendEscaped(byte: number): void {
     scratch[this.#room(1)] = byte;
     if (byte === ESCAPE) scratch[this.#room(1)] = ESCAPED_ZERO;
   }

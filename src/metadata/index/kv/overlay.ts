@@ -43,8 +43,10 @@ export class Overlay {
     let lastHidden: Buffer | undefined;
     while (merged.length < limit) {
       const under = rows.peek();
-      const order =
-        mine.done === true ? 1 : under === undefined ? -1 : compareKeys(mine.value[0], under.key) * (reverse ? -1 : 1);
+      let order: number;
+      if (mine.done === true) order = 1;
+      else if (under === undefined) order = -1;
+      else order = compareKeys(mine.value[0], under.key) * (reverse ? -1 : 1);
       if (order >= 0) rows.pass();
       if (mine.done === true || order > 0) {
         if (under === undefined) break;

@@ -194,7 +194,9 @@ function groupsOf({ quota, changes, etag, cookie, version, lockedUntilMs, writer
 export function encodeInode(row: InodeRow): Buffer {
   const { btime } = row;
   const groups = groupsOf(row);
-  const version = groups === 0 ? (btime === undefined ? 1 : 2) : 2 * groups + (btime === undefined ? 2 : 1);
+  let version: number;
+  if (groups === 0) version = btime === undefined ? 1 : 2;
+  else version = 2 * groups + (btime === undefined ? 2 : 1);
   writer.reset().u8(version).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
   writer
     .varint(row.size)

@@ -45,10 +45,8 @@ function hidesReadErrors(open: Open): boolean {
 
 /** @throws OperatingError ENOENT unless this SQLite has the cipher and reports failed reads (I8) */
 export function verifyLibrary(open: Open): void {
-  const fault = !hasCipher(open)
-    ? 'has no cipher'
-    : hidesReadErrors(open)
-      ? 'takes a failed read for a success'
-      : undefined;
+  let fault: string | undefined;
+  if (!hasCipher(open)) fault = 'has no cipher';
+  else if (hidesReadErrors(open)) fault = 'takes a failed read for a success';
   if (fault !== undefined) throw loadFailure('SQLite', new Error(`it is not Ostraka's own build, and ${fault}`));
 }

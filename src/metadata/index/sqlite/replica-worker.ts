@@ -421,14 +421,10 @@ async function serve({ id, job }: Request): Promise<void> {
     // The log has verified its entries' checksums, so an entry that cannot be decoded is a bug, not damage.
     const bug = isBug(error) || error instanceof DecodeError;
     const message = error instanceof Error ? ((bug ? error.stack : undefined) ?? error.message) : String(error);
-    const damaged =
-      error instanceof DamagedLogError
-        ? 'log'
-        : error instanceof DamagedSourceError
-          ? 'source'
-          : isDamage(error)
-            ? 'own'
-            : 'none';
+    let damaged: 'log' | 'source' | 'own' | 'none' = 'none';
+    if (error instanceof DamagedLogError) damaged = 'log';
+    else if (error instanceof DamagedSourceError) damaged = 'source';
+    else if (isDamage(error)) damaged = 'own';
     // A native module that cannot be loaded has a remedy of its own.
     const hint = error instanceof OperatingError && error.code === 'ENOENT' ? error.hint : undefined;
     reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : errnoOf(error), message, hint, damaged, bug } });

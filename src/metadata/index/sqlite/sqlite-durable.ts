@@ -414,7 +414,8 @@ export class SqliteDurableReplica implements DurableReplica {
 
   /** The disk gives a new file to the pool's owner, and SQLite gives a journal to the owner of its database. */
   async #create(name: string): Promise<void> {
-    await (await this.#voter.open(posix.join(this.#directory, name), { create: true, write: true })).close();
+    const file = await this.#voter.open(posix.join(this.#directory, name), { create: true, write: true });
+    await file.close();
   }
 
   async #sync(name: string): Promise<void> {

@@ -350,7 +350,7 @@ export class SqliteFile {
   }
 
   /**
-   * Has SQLite check the structures that reading rows does not touch. If `all` is false, it checks only the schema
+   * Asks SQLite to check the structures that reading rows does not touch. If `all` is false, it checks only the schema
    * table and the free list (https://www.sqlite.org/pragma.html#pragma_integrity_check).
    * @throws DamagedFileError; SQLite's errors
    */
@@ -390,10 +390,8 @@ export class SqliteFile {
     const pageBytes = this.#number('page_size');
     const free = this.#number('freelist_count') * pageBytes;
     if (free <= INDEX_FREE_BYTES_MIN || this.#number('auto_vacuum') !== INCREMENTAL) return 0;
-    return Math.max(
-      0,
-      Math.floor((free - Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE)) / pageBytes),
-    );
+    const keptBytes = Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE);
+    return Math.max(0, Math.floor((free - keptBytes) / pageBytes));
   }
 
   /**

@@ -100,7 +100,7 @@ export class SqliteView implements ReplicaView {
   }
 
   /**
-   * Has a thread copy the pages of the file, which is much faster than reading its rows, and continues on the copy. If
+   * Copies the pages of the file in a thread, which is much faster than reading its rows, and continues on the copy. If
    * that fails, as for lack of room, the view stays on the shared file.
    * @param beforeWrites runs a call before any batch that is later than the view
    */

@@ -182,7 +182,10 @@ export class SqliteWorkingReplica implements ReadableReplica {
       await removeWorkingFiles(directory, path);
       if (path === undefined) return;
       const point = await this.#worker.request<'check'>({ kind: 'check', path, verifyAll: onFailed === undefined });
-      if (path !== this.#path) await (point === undefined ? removeWorkingFiles(directory) : makeSynced(path));
+      if (path !== this.#path) {
+        if (point === undefined) await removeWorkingFiles(directory);
+        else await makeSynced(path);
+      }
       if (point !== undefined) await this.#stand(false);
       else log('warn', 'the working replica is damaged and will be rebuilt', { path: this.#path });
     } catch (error) {
@@ -407,10 +410,12 @@ export class SqliteWorkingReplica implements ReadableReplica {
       const { walBytes } = await this.#calling.enqueue(() =>
         this.#verifications.write((tallies) => this.#worker.request<'write'>({ ...job, tallies })),
       );
-      for (const view of walBytes >= (this.#options.viewWalBytesMax ?? WORKING_VIEW_WAL_BYTES_MAX) ? this.#views : []) {
-        if (view.source !== 'shared') continue;
-        view.giveUp();
-        this.#hasEndedView = true;
+      if (walBytes >= (this.#options.viewWalBytesMax ?? WORKING_VIEW_WAL_BYTES_MAX)) {
+        for (const view of this.#views) {
+          if (view.source !== 'shared') continue;
+          view.giveUp();
+          this.#hasEndedView = true;
+        }
       }
     } catch (error) {
       if (this.#writing === rows && error instanceof OperatingError && refusals.has(error.code)) {

@@ -1,5 +1,6 @@
 /**
  * Reads a voter's promises, mark and log, and changes nothing. It is used during recovery and when a voter returns.
+ * The mark is a file that records the position up to which the log is known to be synced.
  *
  * Files are read in the order of (epoch, sequence). If a later file has a different entry at a known position, that
  * entry replaces the old one and all that follow it. A leader also rewrites the entries above the mark unchanged. Such
@@ -41,7 +42,7 @@ import {
 const READ_BYTES = 2 * MiB;
 const zeros = Buffer.alloc(BLOCK_BYTES);
 
-/** The disk operations that reading needs. An unlocked directory provides them too. */
+/** The disk operations that reading needs. A plain directory provides them too, without taking the disk's lock. */
 type VoterDirectory = Pick<Disk, 'list' | 'open'>;
 
 /** The contents of a voter's directory. */
@@ -79,7 +80,7 @@ export async function surveyVoter(disk: VoterDirectory): Promise<VoterNames | un
  */
 export async function readVoter(disk: VoterDirectory, identity: VoterIdentity): Promise<VoterImage> {
   const names = (await surveyVoter(disk)) ?? { promises: [], marks: [], logs: [] };
-  const promised = highestEpoch({ ...names, marks: [], logs: [] });
+  const promised = highestEpoch({ promises: names.promises, marks: [], logs: [] });
   const reader = new ImageReader(disk, identity, names);
   await reader.read();
   return { voter: identity.voter, names, promised, broken: reader.broken, mark: reader.mark, table: reader.table };
@@ -120,23 +121,26 @@ class ImageReader {
     if (first.epoch > 0 && (firstThere === undefined || compareFiles(firstThere, first) !== 0)) {
       this.#damage ??= `its log file ${logName(first)} is gone`;
     }
-    let checked = false;
+    let isMarkChecked = false;
+    // Epoch 0 means that no first file is recorded. The log then starts at the origin, as the empty table does.
     let started = first.epoch === 0;
     for (const id of files) {
-      // What later epochs wrote may replace entries that an earlier one had synced.
-      if (!checked && this.mark !== undefined && id.epoch > this.mark.id.epoch) checked = this.#checkMark(this.mark);
+      // Later epochs may replace entries that an earlier one had synced, so the mark is checked before they are read.
+      if (!isMarkChecked && this.mark !== undefined && id.epoch > this.mark.id.epoch) {
+        this.#checkMark(this.mark);
+        isMarkChecked = true;
+      }
       const fits = await this.#readFile(id, started);
       if (!fits && !started) this.#damage ??= `its log file ${logName(id)} is damaged`;
       started = started || fits;
     }
-    if (!checked && this.mark !== undefined) this.#checkMark(this.mark);
+    if (!isMarkChecked && this.mark !== undefined) this.#checkMark(this.mark);
   }
 
-  #checkMark(mark: Mark): true {
+  #checkMark(mark: Mark): void {
     if (!this.table.holds(mark.point)) {
       this.#damage ??= `its log is damaged: synced up to ${mark.point.position}, readable up to ${this.table.lastPosition}`;
     }
-    return true;
   }
 
   async #anyPromise(): Promise<boolean> {
@@ -175,7 +179,8 @@ class ImageReader {
       await this.#readEntries(scan, header);
       return true;
     } catch (thrown) {
-      this.#failed(thrown);
+      this.#recordDamage(thrown);
+      // The damage is recorded. The entries that were read before the error stay in the table.
       return true;
     } finally {
       await closeQuietly(file);
@@ -197,7 +202,7 @@ class ImageReader {
     try {
       return await this.disk.open(voterPath(name));
     } catch (thrown) {
-      this.#failed(thrown);
+      this.#recordDamage(thrown);
       return undefined;
     }
   }
@@ -208,7 +213,7 @@ class ImageReader {
     try {
       return await file.read(0, bytes);
     } catch (thrown) {
-      this.#failed(thrown);
+      this.#recordDamage(thrown);
       return undefined;
     } finally {
       await closeQuietly(file);
@@ -216,7 +221,7 @@ class ImageReader {
   }
 
   /** A file that cannot be read is damage of the voter; a disk that cannot be reached is not. */
-  #failed(thrown: unknown): void {
+  #recordDamage(thrown: unknown): void {
     const error = asOperatingError(thrown);
     if (error.code !== 'EIO' && error.code !== 'ENOENT' && error.code !== 'EBADMSG') throw error;
     this.#damage ??= `its files cannot be read: ${error.message}`;
@@ -303,7 +308,7 @@ export async function readRecords(
 ): Promise<LogRecord[]> {
   const first = table.place(from);
   const places = [first];
-  // As far as the records lie in order in the same file.
+  // Take further records for as long as they lie in order in the same file.
   let end = first.offset + first.bytes;
   for (let position = from + 1; position <= to && table.has(position); position++) {
     const place = table.place(position);
@@ -319,7 +324,9 @@ export async function readRecords(
     while (records.length < places.length) {
       const some = places.slice(records.length, records.length + READ_RECORDS_MAX);
       const start = (some[0] ?? first).offset;
-      const bytes = await file.read(start, (places[records.length + some.length]?.offset ?? end) - start);
+      const nextPlace = places[records.length + some.length];
+      const readEnd = nextPlace?.offset ?? end;
+      const bytes = await file.read(start, readEnd - start);
       for (const place of some) {
         const position = from + records.length;
         const record = decodeRecord(
@@ -349,8 +356,8 @@ export async function closeQuietly(file: { close(): Promise<void> }): Promise<vo
 }
 
 /**
- * The voter promised a higher epoch to another start, which may have failed. ../README.md ("Opening") explains why the
- * log can safely continue without this voter.
+ * The voter promised a higher epoch to another attempt to open the pool, which may have failed. ../README.md
+ * ("Opening") explains why the log can safely continue without this voter.
  */
 export class PromisedAway extends OperatingError {
   constructor(epoch: number) {

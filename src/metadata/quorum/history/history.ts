@@ -127,8 +127,10 @@ export class History {
     if (this.#lastRead !== undefined && this.#lastRead.from <= position) this.#lastRead = undefined;
     const count = Math.min(this.#records.length - this.#start, position - this.#before.position);
     if (count <= 0) return;
-    for (const end = this.#start + count; this.#start < end; this.#start++) {
+    const end = this.#start + count;
+    while (this.#start < end) {
       this.#bytes -= must(this.#records[this.#start], 'in range').bytes.length + LOG_ENTRY_MEMORY_BYTES;
+      this.#start++;
     }
     this.#before = ownPoint(must(this.#records[this.#start - 1], 'the last one').point);
     if (this.#start > 1024 && this.#start * 2 > this.#records.length) {

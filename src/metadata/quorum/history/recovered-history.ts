@@ -65,7 +65,8 @@ export async function recoverHistory(
   const end = await verifiedEnd(options, all, Math.min(surveyed, covered), covered);
   if (end === all.head.position) return { history: all, covered, cutEntries: 0, journalEntries: carried.length };
   const cutEntries = await cutBehind(options, all, end);
-  const history = connect(must(all.pointAt(Math.min(end, logEnd.position)), 'the end was read'), voters);
+  const endPoint = all.pointAt(Math.min(end, logEnd.position));
+  const history = connect(must(endPoint, 'the end was read'), voters);
   const kept = carried.filter((record) => record.position <= end);
   for (const record of kept) history.push(record);
   return { history, covered, cutEntries, journalEntries: kept.length };
@@ -80,7 +81,8 @@ function mostAdvanced(tables: readonly EntryTable[]): EntryTable {
 function connect(end: LogPoint, voters: readonly ReadVoter[]): History {
   const history = new History(end);
   let left = [...voters];
-  for (let found = true; found;) {
+  let found = true;
+  while (found) {
     found = false;
     for (const voter of left) {
       const { table } = voter.image;

@@ -133,7 +133,7 @@ export class LeadingLog implements QuorumLog {
     this.#lastData = covers;
     this.#pushBarrier(position, covers);
     this.#replicateAll();
-    this.#changed();
+    this.#onVoterChanged();
     while (this.#replicated < position) {
       if (!this.#hasMajority) return false;
       await this.#moved.wait();
@@ -142,7 +142,7 @@ export class LeadingLog implements QuorumLog {
     // The voters now have everything that the journal held.
     this.#journal.reset();
     this.#serving = true;
-    this.#changed();
+    this.#onVoterChanged();
     return true;
   }
 
@@ -251,7 +251,7 @@ export class LeadingLog implements QuorumLog {
     const position = this.#put('barrier', covers, nothing);
     this.#pushBarrier(position, covers);
     this.#replicateAll();
-    this.#changed();
+    this.#onVoterChanged();
     for (const link of gone) {
       await link.close();
       this.#history.dropSource(link.number);
@@ -447,12 +447,12 @@ export class LeadingLog implements QuorumLog {
       lacksMajority: () => !this.#voters.hasMajority,
       bestReplica: (except) => this.replicas(except)[0],
       changed: (link) => {
-        this.#changed(link);
+        this.#onVoterChanged(link);
       },
       failed: (link, error) => this.#options.voterFailed?.(link.number, error),
       fenced: (epoch) => {
         this.#fencedBy = epoch;
-        this.#changed();
+        this.#onVoterChanged();
       },
     };
   }
@@ -462,7 +462,7 @@ export class LeadingLog implements QuorumLog {
   }
 
   /** Called when a voter has synced more entries or changed its state. */
-  #changed(link?: VoterLink): void {
+  #onVoterChanged(link?: VoterLink): void {
     // The remaining voters must stand in for it.
     if (link?.online === false) this.#prompt.askAll();
     if (this.#hasMajority) this.#replicatedUpTo(this.#voters.replicated());

@@ -150,10 +150,12 @@ function isOutvoted(disk: DiskHistory, all: readonly DiskHistory[]): boolean {
   return newest !== undefined && formMajority(others, newest);
 }
 
-/** Has each of the two disks a history that the other one lacks? */
+/** Whether each disk has a history that the other one lacks. */
 function conflict(a: DiskHistory, b: DiskHistory, all: readonly DiskHistory[]): boolean {
   if (!neverShared(a, b) || !neverShared(b, a)) return false;
-  const old = supersedes(a.record, b) ? b : supersedes(b.record, a) ? a : undefined;
+  let old: DiskHistory | undefined;
+  if (supersedes(a.record, b)) old = b;
+  else if (supersedes(b.record, a)) old = a;
   if (old === undefined) return true;
   // A recovery does not silently replace a history that still has its majority: the recovery may have been made on a
   // copy.

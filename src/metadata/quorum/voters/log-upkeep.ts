@@ -13,8 +13,8 @@ export class LogUpkeep {
   readonly #options: QuorumOptions;
   readonly #log: LogProgress;
 
-  /** @param replicasMoved trims the logs after the replicas have advanced */
-  constructor(options: QuorumOptions, log: LogProgress, voters: VoterSet, replicasMoved: () => void) {
+  /** @param trimLogs is called after the replicas have advanced */
+  constructor(options: QuorumOptions, log: LogProgress, voters: VoterSet, trimLogs: () => void) {
     this.#options = options;
     this.#log = log;
     const maintained: MaintainedLog = {
@@ -26,7 +26,7 @@ export class LogUpkeep {
       durable: (position) => log.durable(position),
       feedAndTrim: async () => {
         await Promise.all(voters.all.map((link) => link.feedReplica()));
-        replicasMoved();
+        trimLogs();
       },
     };
     this.audit = new VoterAudit(maintained);
@@ -35,8 +35,8 @@ export class LogUpkeep {
 
   /**
    * Resolves when the file data of all entries up to `position` is synced. Recovery assumes this of every entry in a
-   * replica (I2). Without a majority no barrier can be replicated, and the majority may depend on the very replica that
-   * is being copied, so the data is then synced without a barrier.
+   * replica (I2). Normally this waits until the log is durable, which takes a majority. If there is none, waiting could
+   * last forever, because the majority may need the replica that is being copied. The data is then synced directly.
    */
   async dataSynced(position: number): Promise<void> {
     if (this.#log.writable || position <= this.#log.durablePosition) {

@@ -259,7 +259,8 @@ export class VoterLink {
     const { holder, disk, writer } = voter;
     try {
       await holder.run(async () => {
-        for (const last = Math.min(end, this.applicable); ;) {
+        const last = Math.min(end, this.applicable);
+        for (;;) {
           if (tenure !== this.#tenure) return;
           const point = holder.point;
           if (point === undefined) throw new OperatingError('EIO', 'its replica is damaged');

@@ -12,7 +12,8 @@ function sourceWith(variables: Record<string, string>, profile?: string): string
   }
   Object.assign(process.env, variables);
   const credentials = credentialsFor('s3://bucket', profile, 'us-east-1', systemClock);
-  return credentials === undefined ? 'default chain' : typeof credentials === 'function' ? 'files' : 'environment';
+  if (credentials === undefined) return 'default chain';
+  return typeof credentials === 'function' ? 'files' : 'environment';
 }
 
 t.test('the source of the credentials', (t) => {

@@ -67,12 +67,10 @@ class OneBlob {
 
   forge(shard: number, content: 'zeros' | 'noise' | Uint8Array, location = this.written): void {
     const bytes = shardBytesOf(this.written.bytes, 4);
-    const shardBytes =
-      content === 'zeros'
-        ? new Uint8Array(bytes)
-        : content === 'noise'
-          ? seededRandom(shard + 1).bytes(bytes)
-          : content;
+    let shardBytes: Uint8Array;
+    if (content === 'zeros') shardBytes = new Uint8Array(bytes);
+    else if (content === 'noise') shardBytes = seededRandom(shard + 1).bytes(bytes);
+    else shardBytes = content;
     forgeRecord(...this.#record(shard, location), shardBytes);
   }
 

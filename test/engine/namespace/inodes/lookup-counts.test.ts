@@ -20,7 +20,9 @@ t.test('counts as a map does', async (t) => {
   const model = new Map<number, number>();
   for (let step = 0; step < 60_000; step++) {
     const ino = inodes[random.below(inodes.length)] ?? 1;
-    const more = random.below(3) === 0 ? -random.below(4) : random.below(50) === 0 ? 200 : 1;
+    let more = 1;
+    if (random.below(3) === 0) more = -random.below(4);
+    else if (random.below(50) === 0) more = 200;
     const expected = Math.max(0, (model.get(ino) ?? 0) + more);
     const total = counts.add(ino, more);
     if (total !== expected) t.fail(`step ${step}: inode ${ino}`);

@@ -105,7 +105,9 @@ t.test('a batch of more rows than the thread has memory for at once', async (t) 
   let point = emptyPoint;
   for (let at = 0, rows = 40_000; at < 600_000; at += rows) {
     const removed = Array.from({ length: rows }, (_, i): Write => ({ key: key(1000 + at + i), value: undefined }));
-    const edge = at === 0 ? 'first' : at + rows >= 600_000 ? 'last' : undefined;
+    let edge: 'first' | 'last' | undefined;
+    if (at === 0) edge = 'first';
+    else if (at + rows >= 600_000) edge = 'last';
     const written = edge === undefined ? [] : [{ key: key(edge === 'first' ? 1 : 2), value: Buffer.from(edge) }];
     const both = { key: key(3), value: Buffer.from(String(at)) };
     const entry = data(point, ...written, both, ...removed);
