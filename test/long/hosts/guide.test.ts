@@ -1,36 +1,57 @@
 /**
- * Runs the commands of the cluster's guide as they are printed, and loses, replaces, adds and retires hosts under load.
+ * Runs the cluster's guides as they are printed, and loses, replaces, adds and retires hosts under load.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { cp, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ListBucketsCommand, type S3Client } from '@aws-sdk/client-s3';
+import { ListBucketsCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import t from 'tap';
-import { packageRoot } from '../../../src/base/package-root.js';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { History, Load, s3ClientOf } from '../../support/cluster/rig/load.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
-import { until } from '../../support/pool.js';
+import { parseExamples } from '../../support/manual/examples.js';
+import { Guide } from '../../support/manual/guide.js';
+import { Machine } from '../../support/manual/machine.js';
+import { TestPool, until, type Teardown } from '../../support/pool.js';
+import { readSource } from '../../support/sources.js';
 
-type Line = readonly [host: string, command: string];
+const HOSTS = ['h1', 'h2', 'h3', 'h4', 'h5'];
+const SET_UP_PAGE = 'docs/guides/cluster.md';
+const OPERATION_PAGE = 'docs/guides/cluster-operation.md';
+const RECOVERY_PAGE = 'docs/guides/cluster-recovery.md';
 
-async function guideBlocks(): Promise<Line[][]> {
-  const guide = await readFile(join(packageRoot, 'docs/guides/cluster.md'), 'utf8');
-  const linesOf = (block: string): Line[] =>
-    [...block.matchAll(/^(h\d)\$ (.*)$/gm)].map(([, host = '', command = '']) => [host, command]);
-  return [...guide.matchAll(/```console\n(.*?)```/gs)].map(([block]) => linesOf(block));
+async function commandsOf(page: string): Promise<string[]> {
+  const { text } = await readSource(page);
+  return parseExamples(text).map(({ command }) => command);
+}
+
+/** Returns the reader's shell on each host. */
+async function shellsOn(t: Teardown, machines: Machines): Promise<Record<string, Machine>> {
+  const shells: Record<string, Machine> = {};
+  for (const host of HOSTS) {
+    const pool = await TestPool.create(t, { disks: 0, raw: true });
+    Object.assign(pool.env, machines.env);
+    const shell = await Machine.of(t, pool);
+    // The launcher gets `bash -c SCRIPT`, and the host takes only the script.
+    shell.launcher = ['sh', '-c', `exec ${machines.root}/on-${host} "$2"`];
+    shell.replace({
+      '/mnt/': '/mnt/',
+      '/etc/ostraka': join(machines.folder(host), 'config'),
+      '/var/lib/ostraka': join(machines.folder(host), 'state'),
+    });
+    shells[host] = shell;
+  }
+  return shells;
 }
 
 t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }, async (t) => {
-  const [setUp = [], [[, start] = ['', '']] = [], growth = [], replacement = []] = await guideBlocks();
-  const machines = await Machines.create(t, 5);
-  const type = async (lines: readonly Line[]): Promise<string> => {
-    let printed = '';
-    for (const [host, command] of lines) printed += (await machines.run(host, command)).stdout;
-    return printed;
-  };
+  const machines = await Machines.create(t, HOSTS.length);
+  const shells = await shellsOn(t, machines);
+  const setUp = await Guide.open(t, SET_UP_PAGE, shells);
+  const operation = await Guide.open(t, OPERATION_PAGE, shells);
+  const recovery = await Guide.open(t, RECOVERY_PAGE, shells);
   const status = (host: string): Promise<ClusterReport> => machines.json(host, 'ostraka cluster status big');
   const isHealthy = async (host: string): Promise<boolean> => {
     const { code, stdout } = await machines.run(host, 'ostraka cluster status big --check', true);
@@ -40,17 +61,17 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
   const membersOn = async (host: string): Promise<string[]> =>
     (await status(host)).etcd.flatMap(({ url, online }) => (online ? new URL(url).hostname : [])).sort();
 
-  t.ok(setUp.length <= 5, 'at most five commands');
-  t.notMatch(JSON.stringify([setUp, start, growth, replacement]), /etcdctl/);
-  const printed = await type(setUp);
+  const setUpCommands = await commandsOf(SET_UP_PAGE);
+  const allCommands = await Promise.all([SET_UP_PAGE, OPERATION_PAGE, RECOVERY_PAGE].map(commandsOf));
+  t.ok(setUpCommands.length <= 5, 'at most five commands');
+  t.notMatch(JSON.stringify(allCommands), /etcdctl/);
+  await setUp.finish();
+  const { printed } = setUp;
   t.match(printed, /1 TB of data takes 2\.25 TB.*Any 1 of the 3 hosts may fail\. So may 1 disk/s);
-  t.ok(
-    printed.includes(setUp[1]?.[1].replace('h2', 'HOST').replace('/mnt/{a,b,c}', '/mnt/a /mnt/b /mnt/c') ?? '?'),
-    'the next line',
-  );
-  const [accessKeyId = '', secretAccessKey = ''] = [/access.key\W+(\w{16,})/i, /secret(?:.key)?\W+(\S{30,})/i].map(
-    (each) => each.exec(printed)?.[1],
-  );
+  const nextCommand = setUpCommands[1]?.replace('h2', 'HOST').replace('/mnt/{a,b,c}', '/mnt/a /mnt/b /mnt/c');
+  t.ok(printed.includes(nextCommand ?? '?'), 'the next line');
+  const accessKeyId = /access.key\W+(\w{16,})/i.exec(printed)?.[1] ?? '';
+  const secretAccessKey = /secret.key[\s:=]+(\S{30,})/i.exec(printed)?.[1] ?? '';
   const client = (host: string): S3Client =>
     s3ClientOf(`http://${machines.place(host).address}:9000`, { accessKeyId, secretAccessKey });
   const history = new History();
@@ -69,6 +90,11 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
 
   const buckets = ['photos', 'second', 'third'];
   for (const bucket of buckets.slice(1)) await machines.run('h1', `ostraka bucket create big ${bucket} --owner alice`);
+  await machines.run('h1', 'ostraka bucket create big.0 logs --owner alice');
+  await second.send(new PutObjectCommand({ Bucket: 'logs', Key: '2026/january', Body: 'log' }));
+  await operation.run('cluster status', { eventually: true });
+  await operation.runUntil('cluster join');
+
   const load = new Load(history, buckets);
   t.teardown(() => load.stop());
   load.through(third);
@@ -77,7 +103,9 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
   await cp(join(machines.folder('h1'), 'config'), join(machines.root, 'old-config'), { recursive: true });
   await machines.destroy('h1');
   await load.progress([third], 3);
-  t.match(await type(replacement), /Redundancy is back/);
+  await recovery.run('cluster status', { eventually: true });
+  await recovery.finish();
+  t.match(recovery.printed, /Redundancy is back/);
   for (const pool of ['big.1', 'big.2']) {
     const { disks, endangered_blobs: endangered } = await machines.json<StatusReport>('h2', `ostraka status ${pool}`);
     t.same(
@@ -108,7 +136,7 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
     }
   });
 
-  await type(growth.slice(0, 1));
+  await operation.run('cluster join');
   await load.progress([third], 3);
   const four = ['h2', 'h3', 'h4', 'h5'];
   t.same(
@@ -116,11 +144,12 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
     four,
   );
   await Promise.all(four.map((host) => machines.cutPower(host)));
-  await Promise.all(four.map((host) => machines.run(host, start)));
+  const otherStarts = ['h3', 'h4', 'h5'].map((host) => machines.run(host, 'ostraka cluster start big'));
+  await Promise.all([operation.run('cluster start'), ...otherStarts]);
   await load.progress([third], 3);
   await second.send(new ListBucketsCommand({}));
 
-  await type(growth.slice(1));
+  await operation.finish();
   await load.progress([third], 3);
   await load.stop();
   t.same(await membersOn('h3'), ['h3', 'h4', 'h5']);

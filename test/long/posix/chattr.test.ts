@@ -1,5 +1,5 @@
 /**
- * Makes the same calls on immutable and append-only inodes on ext4 and on a pool. docs/guides/versions.md lists the
+ * Makes the same calls on immutable and append-only inodes on ext4 and on a pool. docs/reference/versions.md lists the
  * differences.
  */
 import { join } from 'node:path';

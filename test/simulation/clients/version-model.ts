@@ -1,4 +1,4 @@
-/** States the rules of docs/guides/versions.md as functions from one state of a bucket to the next. */
+/** States the rules of docs/reference/versions.md as functions from one state of a bucket to the next. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Retention } from '../../../src/engine/namespace/api/locks.js';
 import type { Bucket, VersionId } from '../../../src/engine/namespace/api/object-store.js';

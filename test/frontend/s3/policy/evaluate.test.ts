@@ -339,7 +339,7 @@ t.test('the built-in policies', async (t) => {
 });
 
 t.test('the examples of the manual do what it says', async (t) => {
-  const { text } = await readSource('docs/guides/access.md');
+  const { text } = await readSource('docs/guides/policies.md');
   const [home = '', cap = ''] = [...text.matchAll(/```json([^`]*)```/g)].map(([, json]) => json);
   const effect = (json: string, use: PolicyUse, action: Action, resource: string, values: Values): string | undefined =>
     evaluate(parsePolicy(json, use), ask({ action, resource }, { 'aws:username': 'alice', ...values }))?.effect;

@@ -66,13 +66,13 @@ export class Machines {
     return this.#places.get(name) as NetworkHost;
   }
 
-  get #env(): NodeJS.ProcessEnv {
+  get env(): NodeJS.ProcessEnv {
     return { ...environmentIn(this.root), PATH: `${this.root}/bin:${process.env.PATH}` };
   }
 
   /** Runs a line of bash on a machine. */
   run(name: string, line: string, mayFail = false): Promise<RunResult> {
-    return run(join(this.root, `on-${name}`), [line], { env: this.#env, limitMs: COMMAND_MS, mayFail });
+    return run(join(this.root, `on-${name}`), [line], { env: this.env, limitMs: COMMAND_MS, mayFail });
   }
 
   async json<T>(name: string, line: string): Promise<T> {
@@ -81,7 +81,7 @@ export class Machines {
 
   /** Starts a line in a process group of its own. */
   start(name: string, line: string): ChildProcess {
-    return spawn(join(this.root, `on-${name}`), [line], { env: this.#env, stdio: 'ignore', detached: true });
+    return spawn(join(this.root, `on-${name}`), [line], { env: this.env, stdio: 'ignore', detached: true });
   }
 
   /** Kills all processes of a machine, and drops the journals that it kept in memory. */
