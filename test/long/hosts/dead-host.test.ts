@@ -61,5 +61,14 @@ t.test(
       async () => (await machines.json<ClusterStatus>('h1', 'ostraka status big')).health === 'good',
       WAIT_MS,
     );
+
+    // This host keeps running, and its store still answers listings.
+    await machines.run('h4', 'mv /mnt/a /mnt/gone');
+    const isRedundantAgain = async (): Promise<boolean> => {
+      const { health, partitions } = await machines.json<ClusterStatus>('h1', 'ostraka status big');
+      const isRebuilt = (await stores()).some(({ rebuild }) => rebuild?.state === 'rebuilt');
+      return isRebuilt && health === 'degraded' && partitions[0]?.disks_may_fail === 1;
+    };
+    await t.resolves(until('a store without its disk is rebuilt', isRedundantAgain, WAIT_MS));
   },
 );

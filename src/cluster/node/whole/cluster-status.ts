@@ -8,7 +8,7 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import type { Peers } from '../../peers/peers.js';
-import { findHosts, hostReports } from '../../registry/hosts.js';
+import { findHosts, hostReports, presentHosts } from '../../registry/hosts.js';
 import { partitionsOf } from '../../registry/registry.js';
 import { holderReports } from '../../registry/report.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
@@ -41,6 +41,12 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
   }
 }
 
+/** Whether a partition has rebuilt the shards of a host's store elsewhere. The store's address has the host's id. */
+function isRebuilt(disks: StatusReport['disks'], hostId: string): boolean {
+  const store = disks.findLast(({ path }) => path.includes(`/${hostId}/`));
+  return store?.rebuild?.state === 'rebuilt';
+}
+
 /** Subtracts the failing stores from a partition's own figure, but does not take it below zero. */
 function remainingTolerance(disksMayFail: number | null, failingStores: number): number | null {
   if (disksMayFail === null || disksMayFail <= 0) return disksMayFail;
@@ -54,7 +60,9 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
   const known = view.failure === undefined ? await findHosts(kv) : undefined;
   const hosts = known === undefined ? [] : hostReports(known);
   // A partition learns only by reading that a store has lost shards.
-  const failing = hosts.filter(({ health }) => health === 'failing').length;
+  const present = known === undefined ? [] : presentHosts(known.list);
+  const failingHosts = present.filter(({ id }) => known?.states.get(id)?.health === 'failing');
+  let reliesOnFailingStore = false;
 
   const backupsOf = new Map<number, StatusReport['backups']>();
   const statusOf = async (partition: number): Promise<PartitionStatus> => {
@@ -72,8 +80,11 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
         objects,
         snapshots,
         backups,
+        disks,
         disks_may_fail = null,
       } = await askLeader(peers, partition);
+      const failing = failingHosts.filter(({ id }) => !isRebuilt(disks, id)).length;
+      if (failing > 0) reliesOnFailingStore = true;
       backupsOf.set(partition, backups);
       return {
         ...place,
@@ -123,7 +134,7 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
   const impaired = [...offline, ...full, ...hostProblems, ...partitions.flatMap((each) => each.lagging_nodes)];
   const found = partitions.map(({ health, error }) => (error === null ? health : 'failing'));
   if (impaired.length > 0) found.push('degraded');
-  if (failing > 0) found.push('endangered');
+  if (reliesOnFailingStore) found.push('endangered');
   return {
     cluster: config.name,
     health: WORST_FIRST.find((each) => found.includes(each)) ?? 'good',
