@@ -15,6 +15,8 @@ export interface AdminError extends Error {
   /** Such as "ENOENT". It is "ENOTCONN" if the server cannot be reached. */
   readonly code: string;
   readonly hint: string | undefined;
+  /** Some refusals have one, such as "name-of-deleted-user". */
+  readonly subcode: string | undefined;
 }
 
 export interface Operations {
