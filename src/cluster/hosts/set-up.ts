@@ -438,7 +438,7 @@ async function addStore(
     );
   });
   warn(answer.warnings);
-  return { state: "this host's store has been added" };
+  return { state: "this host's store has been added", advances: true };
 }
 
 interface Joining {

@@ -1,5 +1,5 @@
 /**
- * Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/guides/monitoring.md has
+ * Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/reference/alerts.md has
  * the formats.
  */
 import { setMaxListeners } from 'node:events';

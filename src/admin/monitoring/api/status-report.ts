@@ -36,7 +36,7 @@ export const poolStateSchema = v.picklist(['mounted', 'served', 'read-only', 'un
 export const poolHealthSchema = v.picklist(['good', 'degraded', 'endangered', 'failing', 'unknown']);
 export type PoolHealth = Infer<typeof poolHealthSchema>;
 
-/** The kinds of problem. docs/guides/monitoring.md explains each one. */
+/** The kinds of problem. docs/reference/health.md explains each one. */
 export const problemCodeSchema = v.picklist([
   'daemon-dead',
   'destroyed',

@@ -1,6 +1,6 @@
 /**
- * The lines of the audit log and the names of their files. docs/guides/audit.md describes the fields, whose names are
- * stable.
+ * The lines of the audit log and the names of their files. docs/reference/audit.md describes the fields, whose names
+ * are stable.
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';

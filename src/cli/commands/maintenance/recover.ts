@@ -118,7 +118,9 @@ async function discard({ context, folders, output, pool }: Session, yes: boolean
     audited(context, pool, 'discard-unknown', {}, () => discardUnknownData({ ...access, progress: quiet })),
   );
   output.line(
-    kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.',
+    kept
+      ? 'The data that belongs to no file is discarded. Its space is freed after the next mount.'
+      : 'There is no data to discard.',
   );
   output.result({ pool, discarded: kept });
 }
