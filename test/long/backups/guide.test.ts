@@ -78,7 +78,8 @@ t.test(
     t.match(await nas.json(['backup', 'run', 'photos', 'vault']), { is_full: false }, 'the forced command takes a run');
     t.same(await digests(vault.at('photos')), await digests(nas.mountpoint));
     // The number of points depends on whether an hour has begun during the test.
-    const { points } = (await nas.json(['backup', 'list', 'photos', 'vault'])) as { points: unknown[] };
+    const listed = await nas.ostraka(['backup', 'list', 'photos', 'vault', '--json']);
+    const points = JSON.parse(listed.stdout) as unknown[];
     const checked = await nas.json(['backup', 'check', 'photos', 'vault']);
     t.match(checked, { points: points.length, problems: { length: 0 } });
     t.match(await nas.ostraka(['backup', 'run', 'photos', 'vault', '--force'], { mayFail: true }), {
