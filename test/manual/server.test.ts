@@ -22,5 +22,7 @@ t.test('a server starts, and an emptied disk is replaced', async (t) => {
   await guide.runUntil('disk replace');
   await machine.shell('rm -rf /mnt/b/*');
   await guide.finish();
-  t.has(await pool.status(), { health: 'good' });
+  // The new disk's copy of the index may still be catching up.
+  const isHealthy = async (): Promise<boolean> => (await pool.status()).health === 'good';
+  await t.resolves(until('the pool is healthy', isHealthy, 60_000));
 });

@@ -33,6 +33,10 @@ t.test('the daemon works on after its files are replaced, and hands over an open
   await installed('scrub', pool.name, '--watch');
   const before = await installed('tasks', pool.name);
   t.notMatch(before.stdout, /dead-disks/, 'the released daemon still runs');
+  await t.rejects(installed('settings', pool.name, 'rebuild-after=off'), /ostraka restart/);
+  await t.resolves(installed('s3', 'disable', pool.name), 'it still understands its definition');
+  await installed('snapshot', 'create', pool.name, 'first');
+  await t.rejects(installed('send', pool.name, 'first'), /was upgraded/);
 
   await installed('restart', pool.name);
   await file.write('after');

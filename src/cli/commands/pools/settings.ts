@@ -123,6 +123,8 @@ async function exchange(
     const stayedLocked = needsKey && !pool.reached && context.unlocked === undefined;
     // A missing or wrong key must change nothing.
     if (stayedLocked && code !== 'ENXIO' && code !== 'EBUSY') throw thrown;
+    // An older daemon would take a definition with a setting that it does not know for damaged.
+    if (changes && code === 'EPROTO') throw thrown;
 
     const settings = await keepLocally();
     const problem = `the settings could not be ${changes ? 'stored on' : 'read from'} the disks: ${message}`;
