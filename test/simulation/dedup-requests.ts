@@ -11,15 +11,7 @@ import type { Rows } from './world/replicas.js';
 import { inTable } from './clients/class-requests.js';
 
 export type DedupRequest =
-  | 'run'
-  | 'slowRun'
-  | 'dryRun'
-  | 'runInDirectory'
-  | 'pause'
-  | 'resume'
-  | 'cancel'
-  | 'on'
-  | 'off';
+  'run' | 'slowRun' | 'dryRun' | 'runInDirectory' | 'pause' | 'resume' | 'cancel' | 'on' | 'off';
 
 export const dedupWeights: readonly (readonly [DedupRequest, number])[] = [
   ['run', 6],

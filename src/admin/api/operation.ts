@@ -154,8 +154,7 @@ export const operation = declaring<Host, { readonly on: 'pool' }>({ on: 'pool' }
 export const serviceOperation = declaring<Service, { readonly on: 'service' }>({ on: 'service' });
 
 export type Operation =
-  | (OperationOn<Host> & { readonly on: 'pool' })
-  | (OperationOn<Service> & { readonly on: 'service' });
+  (OperationOn<Host> & { readonly on: 'pool' }) | (OperationOn<Service> & { readonly on: 'service' });
 
 /** A request that its operation's schema has accepted. */
 export interface Call<Op = Operation> extends Origin {

@@ -13,8 +13,7 @@ export interface StoredValue {
 
 /** Holds if the key has this revision. An absent key has revision 0. */
 export type Condition =
-  | { readonly key: string; readonly createRevision: number }
-  | { readonly key: string; readonly modRevision: number };
+  { readonly key: string; readonly createRevision: number } | { readonly key: string; readonly modRevision: number };
 
 /** With `end`, an operation applies to the keys from its own up to `end`, exclusive. */
 export type Operation =

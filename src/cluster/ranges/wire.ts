@@ -13,8 +13,7 @@ export interface Question {
 }
 
 export type Answer =
-  | { readonly value: unknown; readonly classes: ReadonlyMap<number, string> }
-  | { readonly failure: Failure };
+  { readonly value: unknown; readonly classes: ReadonlyMap<number, string> } | { readonly failure: Failure };
 
 /** These must not run twice. */
 export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([

@@ -63,8 +63,7 @@ import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
  * healthy index.
  */
 export type RecoverySource =
-  | { readonly kind: 'survivor' | 'latest' }
-  | { readonly kind: 'file' | 'import'; readonly path: string };
+  { readonly kind: 'survivor' | 'latest' } | { readonly kind: 'file' | 'import'; readonly path: string };
 
 export interface RecoveryOptions {
   readonly folders: Folders;

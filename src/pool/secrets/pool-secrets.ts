@@ -39,8 +39,7 @@ export interface PoolSecretsOptions extends Pick<ServiceDependencies, 'index' | 
     readonly random: Random;
     readonly machineShare?: ShareFile | undefined;
     readonly nodes?:
-      | { know(feature: OptionalFeature): Promise<boolean>; check(feature: OptionalFeature): Promise<void> }
-      | undefined;
+      { know(feature: OptionalFeature): Promise<boolean>; check(feature: OptionalFeature): Promise<void> } | undefined;
   };
 }
 

@@ -54,9 +54,7 @@ export interface SessionReport {
 }
 
 export type SignInRequest =
-  | { readonly link: string }
-  | { readonly access_key: string; readonly secret_key: string }
-  | SsoReturn;
+  { readonly link: string } | { readonly access_key: string; readonly secret_key: string } | SsoReturn;
 
 export interface SignInAnswer extends SessionReport {
   readonly token: string;

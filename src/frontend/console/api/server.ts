@@ -51,8 +51,7 @@ export interface ConsoleBackend {
    * @throws S3Error
    */
   readonly forward?:
-    | ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>)
-    | undefined;
+    ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
   /** Resolves when the line is durable. */
   record(actor: Actor, action: AuditedAction): Promise<void>;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;

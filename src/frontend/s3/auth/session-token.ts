@@ -32,8 +32,7 @@ export interface Claims {
   readonly expiresSeconds: number;
   /** `byTrust` is false if one of the user's policies allowed the role. */
   readonly role?:
-    | { readonly name: string; readonly id: string; readonly session: string; readonly byTrust: boolean }
-    | undefined;
+    { readonly name: string; readonly id: string; readonly session: string; readonly byTrust: boolean } | undefined;
   /** The document of the inline session policy. */
   readonly policy?: string | undefined;
   /** Stored session policies are only named, so that the token does not reveal their documents. */

@@ -29,8 +29,7 @@ export interface DownloadJob {
   readonly end: number;
   /** With a customer key, the offsets above are those of the plaintext. */
   readonly sealed:
-    | { readonly key: KeySource; readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> }
-    | undefined;
+    { readonly key: KeySource; readonly info: Pick<ObjectInfo, 'etag' | 'size' | 'customerKey'> } | undefined;
 }
 
 /** What the leader asks. Its first call is `upload` or `download`, and the answer to that ends the transfer. */
