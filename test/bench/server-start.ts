@@ -2,9 +2,9 @@
  * Measures the time from the start of `ostraka server` on three empty directories to its first authenticated answer.
  */
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
-import { freePort } from '../data/disk/s3/test-store.js';
 import { TestServer } from '../e2e/starting/rig.js';
 import { until } from '../support/pool.js';
+import { freePort } from '../support/ports.js';
 
 const times: number[] = [];
 for (let round = 0; round < 5; round++) {

@@ -14,10 +14,11 @@ import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { environmentIn, freePort } from '../../data/disk/s3/test-store.js';
+import { environmentIn } from '../../data/disk/s3/test-store.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
+import { freePort } from '../../support/ports.js';
 
 const WAIT_MS = 200_000;
 const POOLS = [CLUSTER, `${CLUSTER}.1`];

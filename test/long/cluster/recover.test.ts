@@ -11,9 +11,10 @@ import type { StatusReport } from '../../../src/admin/monitoring/api/status-repo
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { freePort, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
+import { killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
+import { freePort } from '../../support/ports.js';
 
 void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-recover-'));

@@ -8,11 +8,11 @@ import { GetObjectCommand, PutObjectCommand, DeleteObjectCommand, S3Client } fro
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
-import { freePort } from '../../data/disk/s3/test-store.js';
 import { until, type Teardown } from '../../support/pool.js';
 import type { RunResult } from '../../support/run.js';
 import type { Credentials } from '../../support/s3-pool.js';
 import { ADDED_BYTES_MAX, Engine, IMAGE, lacksEngine } from './engine.js';
+import { freePort } from '../../support/ports.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';

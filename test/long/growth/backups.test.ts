@@ -9,13 +9,14 @@ import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
-import { environmentIn, freePort, TestStore } from '../../data/disk/s3/test-store.js';
+import { environmentIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { contents } from '../targets/rig.js';
+import { freePort } from '../../support/ports.js';
 
 const POOLS = [CLUSTER, `${CLUSTER}.1`] as const;
 const BUCKETS = ['moved', 'split'];

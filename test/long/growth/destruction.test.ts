@@ -10,13 +10,14 @@ import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-cluster.js';
 import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
-import { freePort, TestStore } from '../../data/disk/s3/test-store.js';
+import { TestStore } from '../../data/disk/s3/test-store.js';
 import { combinations } from '../../simulation/destruction.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { contents, LIMIT_MS } from '../targets/rig.js';
+import { freePort } from '../../support/ports.js';
 
 const Bucket = 'box';
 const SECOND = `${CLUSTER}.1`;

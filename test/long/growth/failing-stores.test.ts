@@ -6,12 +6,13 @@ import t from 'tap';
 import type { RangesReport } from '../../../src/admin/buckets/ranges.js';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
 import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
-import { freePort, TestStore } from '../../data/disk/s3/test-store.js';
+import { TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { contents, LIMIT_MS } from '../targets/rig.js';
+import { freePort } from '../../support/ports.js';
 
 const Bucket = 'logs';
 const FULL = s3Error(507, 'XMinioStorageFull');

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { freePort } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
+import { freePort } from '../../support/ports.js';
 
 const Bucket = 'logs';
 const LENDER = `${CLUSTER}.1`;

@@ -4,12 +4,12 @@ import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import { must } from '../../../src/base/assert.js';
 import { readClusterReport } from '../../../src/cluster/registry/report.js';
-import { freePort } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { History, Load, s3ClientOf } from '../../support/cluster/rig/load.js';
 import { until } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
+import { freePort } from '../../support/ports.js';
 
 const LIMIT_MS = 200_000;
 const BUCKETS = ['first', 'second'];

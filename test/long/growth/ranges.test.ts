@@ -10,12 +10,12 @@ import t from 'tap';
 import type { RangesReport } from '../../../src/admin/buckets/ranges.js';
 import { must } from '../../../src/base/assert.js';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
-import { freePort } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';
 import { TestPool, until } from '../../support/pool.js';
 import { Hook, LIMIT_MS, listing } from '../targets/rig.js';
+import { freePort } from '../../support/ports.js';
 
 const Bucket = 'logs';
 const POOLS = [CLUSTER, `${CLUSTER}.1`] as const;

@@ -5,7 +5,7 @@ import { S3 } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
-import { credentialsFile, environmentIn, freePort } from '../../data/disk/s3/test-store.js';
+import { credentialsFile, environmentIn } from '../../data/disk/s3/test-store.js';
 import { historiesOf } from '../../copies/migration/support.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
@@ -13,6 +13,7 @@ import { shell } from '../../support/place.js';
 import { TestPool } from '../../support/pool.js';
 import { readSource } from '../../support/sources.js';
 import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
+import { freePort } from '../../support/ports.js';
 
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
 

@@ -9,11 +9,12 @@ import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
-import { credentialsFile, freePort, TestStore } from '../../data/disk/s3/test-store.js';
+import { credentialsFile, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { cannotBoot, Container } from '../../support/container.js';
 import { mainProgram, until, type Teardown } from '../../support/pool.js';
+import { freePort } from '../../support/ports.js';
 
 const SERVICE = 'ostraka@big.service';
 const SCRUB = 'ostraka-scrub@big.service';

@@ -6,13 +6,13 @@
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { lstat, mkdir, readFile, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:net';
 import { adapted, codeBlocks } from '../../support/code-blocks.js';
 import { Place, lacking, shell } from '../../support/place.js';
 import { mainProgram, sleep, until, type Teardown } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { digests, randomFile, sha256, smallTree } from '../../support/tree.js';
 import { offersFullSync } from './apple-relay.js';
+import { freePort } from '../../support/ports.js';
 
 const MiB = 1024 ** 2;
 const GUIDE = 'docs/guides/sharing.md';
@@ -28,14 +28,6 @@ const FOLDERS = [
   'ncalrpc dir',
   'binddns dir',
 ];
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await new Promise((resolve) => server.once('listening', resolve));
-  const address = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  return typeof address === 'object' && address !== null ? address.port : 0;
-}
 
 /**
  * Names are as on Windows: upper and lower case are the same, a file that another one has open with a lock is refused.

@@ -5,12 +5,13 @@ import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
+import { killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
 import { until, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import type { Credentials } from '../../support/s3-pool.js';
 import { s3Program } from '../../support/s3-programs.js';
+import { freePort } from '../../support/ports.js';
 
 export interface Server {
   readonly endpoint: string;

@@ -2,7 +2,6 @@
 import { link, mkdir, rename, rm, writeFile } from 'node:fs/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import { freePort } from '../../data/disk/s3/test-store.js';
 import { keysIn } from '../../copies/migration/support.js';
 import { lacking, shell } from '../../support/place.js';
 import { until } from '../../support/pool.js';
@@ -11,6 +10,7 @@ import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program } from '../../support/s3-programs.js';
 import { isClean, writeMany } from '../backups/rig.js';
 import { contents, drain, Hook, LIMIT_MS, listing, mcEnvironment, targetsOf, watch } from './rig.js';
+import { freePort } from '../../support/ports.js';
 
 const options = {
   skip: (await lacking('git', 'rsync', 'setfattr')) || lacksS3Program('mc') || lacksS3Program('aws'),

@@ -6,11 +6,12 @@ import * as s3 from '@aws-sdk/client-s3';
 import { jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
 import t from 'tap';
-import { BUCKET, freePort, TestStore } from '../../data/disk/s3/test-store.js';
+import { BUCKET, TestStore } from '../../data/disk/s3/test-store.js';
 import { natsServer } from '../../copies/targets/rig.js';
 import { TestPool, until } from '../../support/pool.js';
 import { isClean } from '../backups/rig.js';
 import { drain, Hook, targetsOf } from './rig.js';
+import { freePort } from '../../support/ports.js';
 
 await t.test('the guide', { timeout: 900_000 }, async (t) => {
   const [pool, far, hook] = await Promise.all([

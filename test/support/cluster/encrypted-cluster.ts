@@ -7,13 +7,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
-import { environmentIn, freePort, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
+import { environmentIn, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../janitor.js';
 import { mainProgram, until, type Teardown } from '../pool.js';
 import { run } from '../run.js';
 import type { Credentials } from '../s3-pool.js';
 import { TestEtcd } from './etcd.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
+import { freePort } from '../ports.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';

@@ -3,7 +3,6 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
@@ -13,6 +12,7 @@ import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { leaveNothing } from '../janitor.js';
 import type { Teardown } from '../pool.js';
 import { run } from '../run.js';
+import { freePort } from '../ports.js';
 
 const { PATH = '', XDG_CACHE_HOME: cache = '' } = process.env;
 const folders = [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka', 'etcd', 'usr', 'bin')];
@@ -47,12 +47,8 @@ export interface TestEtcdOptions {
   readonly flags?: readonly string[];
 }
 
-async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
-  await Promise.all(servers.map((server) => once(server, 'listening')));
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => once(server.close(), 'close')));
-  return ports;
+function freePorts(count: number): Promise<number[]> {
+  return Promise.all(Array.from({ length: count }, freePort));
 }
 
 export class EtcdMember {

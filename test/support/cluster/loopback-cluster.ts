@@ -6,11 +6,12 @@ import { chmod, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
-import { environmentIn, freePort, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
+import { environmentIn, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../janitor.js';
 import { mainProgram, until, type Teardown } from '../pool.js';
 import { run, type RunResult } from '../run.js';
 import { TestEtcd, type TestEtcdOptions } from './etcd.js';
+import { freePort } from '../ports.js';
 
 export const CLUSTER = 'near';
 

@@ -4,10 +4,8 @@
  * their own, so nothing in ~/.ssh is used.
  */
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { shellWord } from '../../../../src/base/printable.js';
@@ -15,6 +13,7 @@ import { leaveNothing, pidsOf } from '../../../support/janitor.js';
 import { detachOtherMounts } from '../../../support/mount-namespace.js';
 import { mainProgram, until, type Teardown } from '../../../support/pool.js';
 import { kill, run } from '../../../support/run.js';
+import { freePort } from '../../../support/ports.js';
 
 /** The set-up unpacks Debian's package into the cache, because installing it would start a server. */
 const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'ostraka', 'sshd');
@@ -30,14 +29,6 @@ export interface SshdOptions {
   readonly address?: string;
   /** The command that runs a program where the server lives, such as `ip netns exec NAME`. It must not fork. */
   readonly prefix?: readonly string[];
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }
 
 /**

@@ -4,7 +4,8 @@ import { appendFile } from 'node:fs/promises';
 import type { Test } from 'tap';
 import type { ListOptions } from '../../../../src/data/disk/object/object-client.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
-import { BUCKET, credentialsFile, freePort, type TestStore } from './test-store.js';
+import { BUCKET, credentialsFile, type TestStore } from './test-store.js';
+import { freePort } from '../../../support/ports.js';
 
 export async function checkClient(t: Test, store: TestStore): Promise<void> {
   const client = await connectS3(store.address('suite/one'));

@@ -1,8 +1,6 @@
 /** Runs an S3 store for a test, either an Ostraka pool or MinIO, with one bucket and a key in a profile of its own. */
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { appendFile, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CreateBucketCommand, paginateListObjectsV2, S3Client } from '@aws-sdk/client-s3';
@@ -11,6 +9,7 @@ import { mainProgram, until, type Teardown } from '../../../support/pool.js';
 import { kill, run } from '../../../support/run.js';
 import { s3Program } from '../../../support/s3-programs.js';
 import type { NewKeyReport } from '../../../../src/admin/accounts/reports.js';
+import { freePort } from '../../../support/ports.js';
 
 export const BUCKET = 'shards';
 
@@ -37,14 +36,6 @@ export interface StoreOptions {
   readonly prefix?: readonly string[];
   /** Further arguments for `ostraka s3 enable`. */
   readonly s3Arguments?: readonly string[];
-}
-
-export async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }
 
 /**
