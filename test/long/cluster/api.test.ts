@@ -42,8 +42,9 @@ t.test('the admin API of a cluster', { skip: lacksEtcd() }, async (t) => {
   });
 
   await t.test('more requests at once than a node has control connections', async (t) => {
+    // Many more would exceed the console's limit for one client, if the answers are slow.
     const pages = await Promise.all(
-      Array.from({ length: 3 * CONTROL_CONNECTIONS_MAX }, () => through(two).call('bucket-list', {})),
+      Array.from({ length: CONTROL_CONNECTIONS_MAX + 24 }, () => through(two).call('bucket-list', {})),
     );
     t.same(new Set(pages.map(({ items }) => items.length)), new Set([2]));
   });
