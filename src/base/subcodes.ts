@@ -4,4 +4,6 @@ export const SUBCODES = {
   wouldLoseData: 'would-lose-data',
   /** EEXIST: a deleted user had this name. */
   nameOfDeletedUser: 'name-of-deleted-user',
+  /** EPROTO: by this machine's clock, the server's certificate is not valid yet, or no longer. */
+  outsideValidity: 'certificate-outside-validity',
 } as const;

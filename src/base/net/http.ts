@@ -8,6 +8,7 @@ import { unescape } from 'node:querystring';
 import { limitWait, systemClock, type Clock } from '../async/clock.js';
 import { isTlsFailure } from '../crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../errors.js';
+import { SUBCODES } from '../subcodes.js';
 import { createAgents, ProxyFailure, type AgentOptions } from './agents.js';
 import { CONNECT_MS } from './limits.js';
 import { withoutBrackets } from './proxies.js';
@@ -31,7 +32,10 @@ function failureOf(error: NodeJS.ErrnoException): OperatingError {
     return new OperatingError('ECONNRESET', 'it closed the connection without an answer');
   }
   if (isTlsFailure(code)) {
-    return new OperatingError('EPROTO', `${error.message.split('\n', 1).join('').slice(0, 200)} (${code})`);
+    const [firstLine = ''] = error.message.split('\n', 1);
+    const isOutsideValidity = code === 'CERT_NOT_YET_VALID' || code === 'CERT_HAS_EXPIRED';
+    const subcode = isOutsideValidity ? SUBCODES.outsideValidity : undefined;
+    return new OperatingError('EPROTO', `${firstLine.slice(0, 200)} (${code})`, { subcode });
   }
   return new OperatingError('EIO', `the request failed with ${code}`);
 }

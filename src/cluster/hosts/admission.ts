@@ -16,6 +16,7 @@ import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../b
 import type { Log } from '../../base/log.js';
 import { HttpClient, readBody } from '../../base/net/http.js';
 import { tryPort } from '../../base/net/ports.js';
+import { SUBCODES } from '../../base/subcodes.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { PORT_OFFSETS, portOf, SERVICES, urlOf, type Host, type Place, type Service } from './host.js';
@@ -155,15 +156,10 @@ export async function serveAdmission(host: Host, log: Log): Promise<Server> {
   return server.on('error', ignoreFailure);
 }
 
-/** `HttpClient` reports every failure of TLS as EPROTO, and keeps OpenSSL's code only in the message. */
-function isOutsideValidity(message: string): boolean {
-  return /CERT_NOT_YET_VALID|CERT_HAS_EXPIRED/.test(message);
-}
-
 /** Tells the operator why the request to join has got no answer. */
-function refuseUnanswered(invitation: Invitation, { code, message }: OperatingError): never {
+function refuseUnanswered(invitation: Invitation, { code, subcode, message }: OperatingError): never {
   const { cluster } = invitation;
-  if (isOutsideValidity(message)) {
+  if (subcode === SUBCODES.outsideValidity) {
     refuse('EINVAL', `this machine's clock is more than a day away from that of ${invitation.host}`, CLOCK_HINT);
   }
   if (code === 'EPROTO') {

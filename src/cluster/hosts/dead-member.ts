@@ -7,9 +7,10 @@ import type { Log } from '../../base/log.js';
 import type { Member } from '../etcd/etcd-admin.js';
 import { activeHosts, type HostRecord } from '../registry/hosts.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { storeIn } from '../registry/host-stores.js';
 import type { Connection } from './connection.js';
 import { memberOf, otherVoters, wantedMembers } from './etcd-member.js';
-import { partitionStates, storeIn } from './readiness.js';
+import { partitionStates } from './readiness.js';
 
 /** @param statuses returns the status of each partition */
 export async function releaseDeadMember(connection: Connection, log: Log, statuses = partitionStates): Promise<void> {

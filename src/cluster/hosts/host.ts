@@ -10,6 +10,7 @@ import { hostEntries, hostListSchema, planSchema, type HostList, type HostRecord
 import { replacePrivateFile, type Folders } from '../../pool/config/folders.js';
 import { isPoolName } from '../../pool/config/pool-definition.js';
 import { formatListen, s3SettingsSchema } from '../../pool/config/s3-settings.js';
+import { STORE_BUCKET } from '../registry/host-stores.js';
 
 /** A host uses five ports in a row. None is etcd's usual one, which the distribution's own service may hold. */
 export const PORT_OFFSETS = { node: 0, admission: 1, store: 2, etcd: 3, etcdPeers: 4 } as const;
@@ -44,7 +45,6 @@ export function urlOf(place: Place, service: Service): string {
 
 export const isSamePlace = (a: Place, b: Place): boolean => a.host === b.host && a.port === b.port;
 export const storePool = (cluster: string): string => `${cluster}-store`;
-export const STORE_BUCKET = 'shards';
 /** The prefix tells the store from that of an earlier host at the same address. */
 export const storeAddress = (cluster: string, host: Place & { readonly id: string }): string =>
   `s3://${STORE_BUCKET}/${host.id}?endpoint=${urlOf(host, 'store')}&cluster=${cluster}`;

@@ -6,7 +6,8 @@ import { isErrno, refuse } from '../../base/errors.js';
 import { presentHosts, type HostList } from '../registry/hosts.js';
 import { findDefinition } from '../../pool/config/pool-definition.js';
 import { launchDaemon, SERVE } from '../../pool/process/launch.js';
-import { STORE_BUCKET, type Host } from './host.js';
+import { STORE_BUCKET } from '../registry/host-stores.js';
+import type { Host } from './host.js';
 
 const STORE_USER = 'cluster';
 

@@ -1,13 +1,12 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
 import { requestStatus } from '../../admin/client/pool-status.js';
 import { partitionNames } from '../../pool/config/partition-name.js';
-import { activeHosts, hostReports, presentHosts, type HostRecord } from '../registry/hosts.js';
+import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { partitionsOf, readRegistry } from '../registry/registry.js';
 import { holderReports } from '../registry/report.js';
-import type { DiskReport, StatusReport } from '../../admin/monitoring/api/status-report.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { Connection, Waiting } from './connection.js';
 import { memberOf, wantedMembers } from './etcd-member.js';
-import { STORE_BUCKET } from './host.js';
 import { askPool } from './pools.js';
 
 /** Asks the leaders through this host's node. */
@@ -19,13 +18,6 @@ export async function partitionStates({ kv, host }: Connection): Promise<StatusR
   }
   return states;
 }
-
-/** A store that was replaced in place shares its address with its successor, which comes later. */
-export const storesIn = ({ disks }: StatusReport, { id }: Pick<HostRecord, 'id'>): DiskReport[] =>
-  disks.filter(({ path }) => path.startsWith(`s3://${STORE_BUCKET}/${id}/`));
-
-export const storeIn = (status: StatusReport, host: Pick<HostRecord, 'id'>): DiskReport | undefined =>
-  storesIn(status, host).at(-1);
 
 interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */

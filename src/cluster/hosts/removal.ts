@@ -11,12 +11,13 @@ import { removeNode } from '../registry/changes.js';
 import { activeHosts, presentHosts, type HostRecord } from '../registry/hosts.js';
 import { findRegistry } from '../registry/registry.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { storeIn } from '../registry/host-stores.js';
 import type { Connection, Waiting } from './connection.js';
 import { memberOf, otherVoters } from './etcd-member.js';
 import { isSamePlace, portOf } from './host.js';
 import { HOSTS_MIN, PORT_MS } from './limits.js';
 import { askPool } from './pools.js';
-import { awaitRedundancy, awaitServices, partitionStates, storeIn, waitingFor } from './readiness.js';
+import { awaitRedundancy, awaitServices, partitionStates, waitingFor } from './readiness.js';
 
 export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: string): HostRecord {
   const hint = `"ostraka cluster status ${cluster}" lists the hosts.`;

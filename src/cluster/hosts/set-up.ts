@@ -58,9 +58,10 @@ import {
 import { PORT_MS, SCRUB_DAYS } from './limits.js';
 import { askPool } from './pools.js';
 import { findProcess } from './processes.js';
-import { awaitRedundancy, awaitServices, partitionStates, storeIn, storesIn, waitingFor } from './readiness.js';
+import { awaitRedundancy, awaitServices, partitionStates, waitingFor } from './readiness.js';
 import { finishRemoval, hostNamed, releaseDead } from './removal.js';
 import { SUBCODES } from '../../base/subcodes.js';
+import { storeIn, storesIn } from '../registry/host-stores.js';
 
 export interface WantedHost extends Place {
   readonly cluster: string;

@@ -10,6 +10,7 @@ import { Buffer } from 'node:buffer';
 import { basename, dirname } from 'node:path';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { KiB, MiB } from '../../base/limits.js';
 import { checksum } from '../../base/native/checksums.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
@@ -35,10 +36,7 @@ interface DirectoryOptions {
 
 const noVersions = async (): Promise<never> => refuse('ENOTSUP', 'a directory has no versions');
 const parentOf = (key: string): string => key.slice(0, Math.max(0, key.lastIndexOf('/')));
-
-function unlessMissing(thrown: unknown): undefined {
-  if (!isErrno(thrown, 'ENOENT')) throw thrown;
-}
+const unlessMissing = ignoreCodes('ENOENT');
 
 export class DirectoryClient implements VersionedClient {
   readonly address: string;

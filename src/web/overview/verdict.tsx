@@ -22,7 +22,9 @@ interface Advice {
 }
 
 const DISK_PROBLEM = /^disk|^too-few-disks$|^pool-full$|^blobs-|^scrub-damage$/;
-const REPEATS_REMEDY = /Reconnect or replace (it|them)\.$/;
+
+/** The headline and the remedy already say how many disks are missing, and what to do. */
+const repeatsAdvice = ({ code, health }: HealthProblem): boolean => code === 'disks-missing' && health === 'degraded';
 
 function offlineAdvice({ disks }: StatusReport): Advice {
   const offline = disks.filter(({ state }) => state === 'offline');
@@ -160,7 +162,9 @@ export function Verdict({ status, open }: { readonly status: StatusReport; reado
   const { headline, remedy, onDisksPage, isWarning = false } = adviceOf(status, open);
   const tone = status.health === 'good' && isWarning ? 'warning' : HEALTH[status.health].tone;
   const problems = status.problems.map(({ message }) => message);
-  const details = problems.filter((message) => message !== remedy && !REPEATS_REMEDY.test(message));
+  const details = status.problems
+    .filter((problem) => problem.message !== remedy && !repeatsAdvice(problem))
+    .map(({ message }) => message);
   const notes = [...new Set([...status.warnings, ...status.messages])].filter((message) => !problems.includes(message));
   return (
     <section class={`verdict tone-${tone}`} aria-label="Health">

@@ -15,6 +15,7 @@ import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { backupGaps } from '../../../admin/monitoring/api/backup-gaps.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import type { ClusterStatus, PartitionStatus } from '../../../admin/monitoring/api/whole-cluster.js';
+import { storeIn } from '../../registry/host-stores.js';
 
 /** A leader waits only a few seconds for a slow store. The console gives up after 30 s. */
 const STATUS_MS = 20_000;
@@ -39,12 +40,6 @@ async function askLeader(peers: Peers, partition: number): Promise<StatusReport>
     cancel();
     socket.destroy();
   }
-}
-
-/** Whether a partition has rebuilt the shards of a host's store elsewhere. The store's address has the host's id. */
-function isRebuilt(disks: StatusReport['disks'], hostId: string): boolean {
-  const store = disks.findLast(({ path }) => path.includes(`/${hostId}/`));
-  return store?.rebuild?.state === 'rebuilt';
 }
 
 /** Subtracts the failing stores from a partition's own figure, but does not take it below zero. */
@@ -83,7 +78,7 @@ export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, pee
         disks,
         disks_may_fail = null,
       } = await askLeader(peers, partition);
-      const failing = failingHosts.filter(({ id }) => !isRebuilt(disks, id)).length;
+      const failing = failingHosts.filter((host) => storeIn({ disks }, host)?.rebuild?.state !== 'rebuilt').length;
       if (failing > 0) reliesOnFailingStore = true;
       backupsOf.set(partition, backups);
       return {
