@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import process from 'node:process';
 import { fileURLToPath, URL } from 'node:url';
 
-const main = new URL('../dist/src/cli/main.js', import.meta.url);
+const main = new URL('../dist/bundle/ostraka.js', import.meta.url);
 const [major, minor] = process.versions.node.split('.').map(Number);
 
 function fail(cause, remedy) {

@@ -34,10 +34,10 @@ t.test('the commit is found in a checkout, in a tarball and in a git URL', async
 
 t.test('--version prints one word, with the commit if that is known', async (t) => {
   await writeFile(join(cwd, 'package.json'), JSON.stringify({ version: '1.2.3-dev', type: 'module' }));
-  await shell('mkdir dist; cp -r "$1/dist/src" dist/', [packageRoot], { cwd });
+  await shell('mkdir dist; cp -r "$1/dist/bundle" dist/', [packageRoot], { cwd });
   await symlink(join(packageRoot, 'node_modules'), join(cwd, 'node_modules'));
   const version = async (): Promise<string> =>
-    (await run(process.execPath, ['dist/src/cli/main.js', '--version'], { cwd })).stdout;
+    (await run(process.execPath, ['dist/bundle/ostraka.js', '--version'], { cwd })).stdout;
   t.equal(await version(), '1.2.3-dev\n');
   await writeFile(join(cwd, 'dist/commit'), '0123abcd\n');
   t.equal(await version(), '1.2.3-dev+0123abcd\n');

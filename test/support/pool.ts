@@ -7,12 +7,14 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, mkdir, rename, rm, readFile, writeFile, stat, statfs } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { bundlePath, entryPath } from '../../src/base/entry-points.js';
 import { forgetJournals, leaveNothing, pidsOf } from './janitor.js';
 import { run, type RunResult } from './run.js';
 
 /** The path of the built `ostraka` command. */
-export const mainProgram = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url));
+export const mainProgram = bundlePath('ostraka');
+/** A preloaded module can change only this form of the command, and the daemons that it starts. */
+export const unbundledProgram = entryPath('ostraka');
 
 export interface StatusDisk {
   readonly path: string;
@@ -192,7 +194,8 @@ export class TestPool {
   ): Promise<RunResult> {
     const { NODE_OPTIONS = '' } = options.env ?? this.env;
     const own = NODE_OPTIONS.split(' ').filter((option) => !option.includes('@tapjs'));
-    return run('env', [`NODE_OPTIONS=${own.join(' ')}`, process.execPath, this.program, ...args], {
+    const program = own.some((option) => option.startsWith('--import')) ? unbundledProgram : this.program;
+    return run('env', [`NODE_OPTIONS=${own.join(' ')}`, process.execPath, program, ...args], {
       env: this.env,
       ...options,
     });

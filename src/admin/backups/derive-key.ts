@@ -5,6 +5,7 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { Semaphore } from '../../base/async/semaphore.js';
+import { entryPath } from '../../base/entry-points.js';
 import { asOperatingError, crashOnBug, refuse } from '../../base/errors.js';
 import type { DerivedKey, KeyQuestion, KeyReply } from './key-thread.js';
 
@@ -16,7 +17,7 @@ export function deriveKey(workerData: KeyQuestion, signal: AbortSignal): Promise
   return threads.run(async () => {
     signal.throwIfAborted();
     // Some of the process's own flags are for its main module alone.
-    const worker = new Worker(new URL('./key-thread.js', import.meta.url), {
+    const worker = new Worker(entryPath('key-thread'), {
       name: 'ostraka-key',
       workerData,
       execArgv: [],

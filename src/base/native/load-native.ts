@@ -24,7 +24,7 @@ function reasonOfLoader({ message }: Error): string {
   if (message.includes('NODE_MODULE_VERSION')) {
     return `it was built for another version of Node than ${process.versions.node}`;
   }
-  if (/No such file|Could not locate/.test(message)) return 'it was not built';
+  if (/No such file|Cannot find module/.test(message)) return 'it was not built';
   return message;
 }
 

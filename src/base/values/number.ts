@@ -10,7 +10,7 @@ import { OperatingError } from '../errors.js';
 const TEXT_CHARACTERS_MAX = 100;
 
 /** Matches the characters of a number. `readNumber` decides whether they form one. */
-export const NUMBER = String.raw`[.,]?\d(?:[.,_'’ ]?\d)*`;
+export const NUMBER = String.raw`[.,]?\d(?:[.,_'\u2019 ]?\d)*`;
 
 /**
  * Removes surrounding white space, and turns full-width digits, no-break spaces and the like into their plain forms.
@@ -39,7 +39,7 @@ export function readNumber(digits: string, text: string, indivisible = false): n
   }
   if (/^\d*[.,]?\d+$/.test(digits)) return Number(digits.replace(',', '.'));
   const [, integer, separator = '', fraction = '0'] =
-    /^([1-9]\d{0,2}([.,_'’ ])\d{3}(?:\2\d{3})*)(?:(?!\2)[.,](\d+))?$/.exec(digits) ?? [];
+    /^([1-9]\d{0,2}([.,_'\u2019 ])\d{3}(?:\2\d{3})*)(?:(?!\2)[.,](\d+))?$/.exec(digits) ?? [];
   return integer === undefined ? undefined : Number(`${integer.replaceAll(separator, '')}.${fraction}`);
 }
 

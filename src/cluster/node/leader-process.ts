@@ -33,7 +33,7 @@ export class LeaderProcess {
   #silentMs = 0;
 
   constructor({ keys, silenceMs }: LeaderProcessOptions) {
-    const [program = '', ...words] = daemonCommand('partition-main.js');
+    const [program = '', ...words] = daemonCommand('partition');
     const key = keys === undefined ? undefined : createKeyDescriptor(keys);
     const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', 'ipc'];
     const passed: NodeJS.ProcessEnv = {};

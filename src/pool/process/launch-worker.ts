@@ -18,7 +18,7 @@ export async function launchWorker(
   pool: string,
   descriptors: readonly number[],
 ): Promise<LaunchedWorker> {
-  const commandLine = [...daemonCommand(`${kind}-worker-main.js`), pool];
+  const commandLine = [...daemonCommand(`${kind}-worker`), pool];
   const [file = '', ...args] = commandLine;
   const child = spawn(file, args, {
     stdio: ['ignore', 'ignore', 'inherit', 'pipe', ...descriptors],

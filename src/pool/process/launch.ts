@@ -12,6 +12,7 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { DEBIAN_DAEMON, isDebianPackage } from '../../base/debian-layout.js';
+import { entryPath, LOADER_OPTIONS, type EntryPoint } from '../../base/entry-points.js';
 import { OperatingError, asOperatingError, errnoName } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
@@ -172,16 +173,8 @@ export function daemonEnvironment(): NodeJS.ProcessEnv {
 }
 
 /** Returns the command that starts a daemon of this installation: program, V8 options and main module. */
-export function daemonCommand(main = 'main.js'): string[] {
-  const preload = `--import=${new URL('../../base/async/limit-imports.js', import.meta.url).href}`;
-  return [
-    process.execPath,
-    ownHeapOption(),
-    ...HEAP_FLAGS,
-    ...KEEP_CODE_FLAGS,
-    preload,
-    join(import.meta.dirname, '../../daemon', main),
-  ];
+export function daemonCommand(entry: EntryPoint = 'daemon'): string[] {
+  return [process.execPath, ownHeapOption(), ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, ...LOADER_OPTIONS, entryPath(entry)];
 }
 
 /**

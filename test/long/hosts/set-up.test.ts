@@ -10,7 +10,7 @@ import { exists } from '../../../src/base/owned-files.js';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
-import { until } from '../../support/pool.js';
+import { until, unbundledProgram } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 
 const CREATE = 'ostraka cluster create big --advertise h1 --disk /mnt/a --partitions 2';
@@ -91,7 +91,7 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
       /invitation is wrong: h1 is no host of the cluster/,
     );
     const skewed = (seconds: number, line: string): string =>
-      `SKEW_SECONDS=${seconds} NODE_WORDS=--import=${SKEWED} ${line}`;
+      `SKEW_SECONDS=${seconds} NODE_WORDS='--import=${SKEWED} ${unbundledProgram}' ${line}`;
     t.match(
       await withText((await machines.run('h1', skewed(-7200, 'ostraka cluster invite big'))).stdout),
       /invitation expired at/,

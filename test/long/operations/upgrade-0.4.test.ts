@@ -13,7 +13,10 @@ const { skip, program } = await releasedProgram(t, 'bf91a231', process.env.OSTRA
 async function install(build: string, folder: string): Promise<void> {
   await rm(folder, { recursive: true, force: true });
   await mkdir(folder);
-  await run('cp', ['-a', '--parents', 'package.json', 'dist/src', 'native', folder], { cwd: build });
+  const isRelease = build !== packageRoot;
+  const code = isRelease ? 'dist/src' : 'dist/bundle';
+  await run('cp', ['-a', '--parents', 'package.json', code, 'native', folder], { cwd: build });
+  if (!isRelease) await run('sh', [join(folder, 'native/released-paths.sh')]);
   await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
 }
 
@@ -37,6 +40,7 @@ t.test('the daemon works on after its files are replaced, and hands over an open
   await t.resolves(installed('s3', 'disable', pool.name), 'it still understands its definition');
   await installed('snapshot', 'create', pool.name, 'first');
   await t.rejects(installed('send', pool.name, 'first'), /was upgraded/);
+  await t.rejects(installed('lost', 'list', pool.name), /was upgraded/);
 
   await installed('restart', pool.name);
   await file.write('after');

@@ -3,7 +3,7 @@ import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MiB } from '../../../src/base/limits.js';
 import { shellWord } from '../../../src/base/printable.js';
-import { mainProgram, TestPool, type Teardown } from '../pool.js';
+import { unbundledProgram, TestPool, type Teardown } from '../pool.js';
 import { run, type RunResult } from '../run.js';
 import { escapeRegExp } from './shape.js';
 
@@ -122,7 +122,7 @@ export class Machine {
 
   async #installCommand(): Promise<void> {
     const preload = new URL('./without-progress.js', import.meta.url);
-    const command = [process.execPath, `--import=${preload.href}`, mainProgram].map(shellWord).join(' ');
+    const command = [process.execPath, `--import=${preload.href}`, unbundledProgram].map(shellWord).join(' ');
     const folder = join(this.pool.root, 'bin');
     await mkdir(folder, { recursive: true });
     await writeFile(join(folder, 'ostraka'), `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });

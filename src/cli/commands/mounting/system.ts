@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join, resolve, dirname, isAbsolute } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { DEBIAN_COMMAND, isDebianPackage } from '../../../base/debian-layout.js';
+import { entryPath } from '../../../base/entry-points.js';
 import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import type { PhysicalPath } from '../../../frontend/fuse/physical-path.js';
@@ -36,9 +36,7 @@ export function runProgram(program: string, args: readonly string[], hint?: stri
 
 /** Returns the words that run this installation of `ostraka`. */
 export function ownCommand(): string[] {
-  return isDebianPackage
-    ? [DEBIAN_COMMAND]
-    : [process.execPath, fileURLToPath(new URL('../../main.js', import.meta.url))];
+  return isDebianPackage ? [DEBIAN_COMMAND] : [process.execPath, entryPath('ostraka')];
 }
 
 export async function replaceFile(path: string, text: string, mode: number): Promise<void> {

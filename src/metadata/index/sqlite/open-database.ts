@@ -1,11 +1,10 @@
 /** Opens an SQLite file, plain or encrypted. */
 import Database from 'better-sqlite3';
-import EncryptingDatabase from 'better-sqlite3-multiple-ciphers';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../../base/errors.js';
 import { loadFailure } from '../../../base/native/load-native.js';
 import { nativeRows } from '../../../base/native/native-rows.js';
-import { binding, hasCipher, verifyLibrary } from './library.js';
+import { binding, hasCipher, moduleOf, verifyLibrary } from './library.js';
 
 /**
  * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the
@@ -33,12 +32,15 @@ export function openDatabase(path: string, options: Database.Options, keys?: Poo
 }
 
 const open = (path: string, options?: Database.Options): Database.Database =>
-  new Database(path, { ...options, ...binding });
+  new Database(path, { nativeBinding: moduleOf('better-sqlite3'), ...options, ...binding });
 let verified = false;
 
 function openVerified(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   // Until its restart, the daemon of an earlier release keeps the library that it has loaded.
-  if (binding === undefined) return new (encrypted && !hasCipher(open) ? EncryptingDatabase : Database)(path, options);
+  if (binding === undefined) {
+    const name = encrypted && !hasCipher(open) ? 'better-sqlite3-multiple-ciphers' : 'better-sqlite3';
+    return open(path, { ...options, nativeBinding: moduleOf(name) });
+  }
   if (!verified) verifyLibrary(open);
   verified = true;
   return open(path, options);
@@ -51,10 +53,7 @@ function isMissingDirectory(error: unknown): error is TypeError {
 
 /** The ways in which the library's native module fails to load share no code. */
 function isLoadFailure(error: unknown): error is Error {
-  return (
-    error instanceof Error &&
-    /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message)
-  );
+  return error instanceof Error && /NODE_MODULE_VERSION|Cannot find module|did not self-register/.test(error.message);
 }
 
 /** A missing directory means that a disk has gone, which is an operating error. */

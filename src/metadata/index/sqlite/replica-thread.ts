@@ -7,6 +7,7 @@ import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../../base/assert.js';
 import { isBug, reportIfBug } from '../../../base/bugs.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { entryPath, LOADER_OPTIONS } from '../../../base/entry-points.js';
 import { OperatingError, type ErrorDetail } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { Job, JobAnswers, JobFailure, Reply, Request, ThreadData } from './worker-jobs.js';
@@ -49,12 +50,12 @@ export class ReplicaThread {
   constructor(keys?: PoolKeys) {
     // A copy, because posting a Buffer would clone the whole allocation that it shares with others.
     const workerData: ThreadData = { master: keys === undefined ? undefined : Uint8Array.from(keys.exportMaster()) };
-    this.#worker = new Worker(new URL('./replica-worker.js', import.meta.url), {
+    this.#worker = new Worker(entryPath('replica-thread'), {
       name: 'ostraka-replica',
       resourceLimits: HEAP_MIB,
       workerData,
       // Not the process's own flags: some of them are for its main module alone.
-      execArgv: [`--import=${new URL('../../../base/async/limit-imports.js', import.meta.url).href}`],
+      execArgv: [...LOADER_OPTIONS],
     });
     this.#worker.unref();
     this.#worker.on('message', (reply: Reply) => {

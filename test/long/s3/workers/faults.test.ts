@@ -6,7 +6,7 @@ import { CreateBucketCommand, GetObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
 import { pidsOf } from '../../../support/janitor.js';
-import { mainProgram, TestPool, until } from '../../../support/pool.js';
+import { unbundledProgram, TestPool, until } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
 import { S3Pool } from '../../../support/s3-pool.js';
 import {
@@ -131,7 +131,7 @@ t.test('workers of an encrypted pool that fail, hang, cannot start and lose thei
   await pool.ostraka(['website', 'enable', pool.name, '--listen', '127.0.0.1:0']);
   const env = { ...pool.env, NODE_OPTIONS: `--import=${new URL('./fault-target.js', import.meta.url).href}` };
   // The files in /proc show the group of a process only while it is dumpable.
-  const launcher = ['--regid=1', '--clear-groups', 'choom', '-n', '300', '--', process.execPath, mainProgram];
+  const launcher = ['--regid=1', '--clear-groups', 'choom', '-n', '300', '--', process.execPath, unbundledProgram];
   await run('setpriv', [...launcher, 'mount', pool.name, pool.mountpoint], { env });
   await s3.findEndpoint();
   s3.credentials = await s3.createKey('admin', '--admin');

@@ -80,12 +80,12 @@ await t.test('a new worker has the last good certificate', async (t) => {
 
 await t.test('a worker of another build refuses to start, until the daemon is restarted', async (t) => {
   await enable();
-  for (const name of ['package.json', 'dist/src']) {
+  for (const name of ['package.json', 'dist/bundle']) {
     await cp(join(packageRoot, name), pool.scratch(name), { recursive: true });
   }
   for (const name of ['node_modules', 'native']) await symlink(join(packageRoot, name), pool.scratch(name));
-  await run(process.execPath, [pool.scratch('dist/src/cli/main.js'), 'restart', pool.name], { env: pool.env });
-  await appendFile(pool.scratch('dist/src/frontend/s3/remote/store-host.js'), '\n');
+  await run(process.execPath, [pool.scratch('dist/bundle/ostraka.js'), 'restart', pool.name], { env: pool.env });
+  await appendFile(pool.scratch('dist/bundle/build-id'), '\n');
   t.match(await replaceWorkers(), /has changed since the daemon started/);
   await pool.ostraka(['restart', pool.name]);
   t.equal((await workerPids(s3)).length, 2);

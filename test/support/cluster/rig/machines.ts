@@ -35,7 +35,7 @@ export class Machines {
     const script = (path: string, text: string): Promise<void> =>
       writeFile(join(root, path), `#!/bin/sh -e\n${text}\n`, { mode: 0o755 });
     await mkdir(join(root, 'bin'));
-    await script('bin/ostraka', `exec ${process.execPath} $NODE_WORDS ${mainProgram} "$@"`);
+    await script('bin/ostraka', `exec ${process.execPath} \${NODE_WORDS:-${mainProgram}} "$@"`);
     await script('bin/ssh', `host=$1; shift; NODE_WORDS= exec ${root}/on-$host "$*"`);
     await script('detach', detachOtherMounts(root));
     for (let number = 1; number <= count; number++) {

@@ -10,7 +10,7 @@ import type { ClusterReport } from '../../../../src/admin/monitoring/api/cluster
 import type { StatusReport } from '../../../../src/admin/monitoring/api/status-report.js';
 import { environmentIn, killAllIn, TestStore, type StoreKind } from '../../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../janitor.js';
-import { mainProgram, until, type Teardown } from '../../pool.js';
+import { mainProgram, unbundledProgram, until, type Teardown } from '../../pool.js';
 import { run } from '../../run.js';
 import { TestEtcd, type EtcdMember } from '../etcd.js';
 import { s3ClientOf } from './load.js';
@@ -123,7 +123,8 @@ export class Rig {
       NODE_OPTIONS: imports.join(' '),
       OSTRAKA_TEST_STORE_LOG: join(this.root, 'stores.log'),
     };
-    return (await run(command, [...prefix, process.execPath, mainProgram, ...args], { env, limitMs: 400_000 })).stdout;
+    const program = imports.length > 0 ? unbundledProgram : mainProgram;
+    return (await run(command, [...prefix, process.execPath, program, ...args], { env, limitMs: 400_000 })).stdout;
   }
 
   async json<T>(host: Host, ...args: readonly string[]): Promise<T> {
