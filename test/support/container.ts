@@ -5,6 +5,7 @@
  * container is always removed after the test.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import {
   access,
   mkdir,
@@ -83,24 +84,31 @@ async function codename(): Promise<string> {
   return (field('ID') === 'debian' ? field('VERSION_CODENAME') : undefined) ?? 'bookworm';
 }
 
-/**
- * Returns the path of a Debian tree, and builds the tree if it is not cached.
- * @param bare leaves out systemd and the program's libraries
- */
-export async function debianTree(bare = false): Promise<string> {
+export interface TreeOptions {
+  /** Debian 12 or 13. The default is the host's release. */
+  readonly release?: 'bookworm' | 'trixie';
+  /** Leaves out systemd and the program's libraries. */
+  readonly bare?: boolean;
+}
+
+/** Returns the path of a Debian tree, and builds the tree if it is not cached. */
+export async function debianTree(options: TreeOptions = {}): Promise<string> {
+  const { bare = false, release = await codename() } = options;
   const { OSTRAKA_TEST_CACHE: own, XDG_CACHE_HOME: xdg } = process.env;
   const cache = own ?? (xdg !== undefined && isAbsolute(xdg) ? xdg : '/var/cache');
-  const release = await codename();
   const tree = join(cache, 'ostraka-test', `${release}-${bare ? 'bare' : TREE_VERSION}`);
   if (await isFile(tree)) return tree;
   await mkdir(join(cache, 'ostraka-test'), { recursive: true });
-  const partial = `${tree}.${process.pid}.partial`;
+  const partial = `${tree}.${randomUUID()}.partial`;
   try {
     const mirror = process.env.OSTRAKA_TEST_MIRROR ?? 'http://deb.debian.org/debian';
     const include = bare ? [] : [`--include=${PACKAGES.join(',')}`];
     await run('debootstrap', ['--variant=minbase', ...include, release, partial, mirror], { limitMs: 900_000 });
     await rm(join(partial, 'var/cache/apt/archives'), { recursive: true, force: true });
     await rename(partial, tree);
+  } catch (error) {
+    // Another test may have finished the same tree meanwhile.
+    if (!(await isFile(tree))) throw error;
   } finally {
     await rm(partial, { recursive: true, force: true });
   }
@@ -125,8 +133,8 @@ export class Container {
     this.#root = join(folder, 'root');
   }
 
-  static async create(t: Teardown): Promise<Container> {
-    const tree = await debianTree();
+  static async create(t: Teardown, options: TreeOptions = {}): Promise<Container> {
+    const tree = await debianTree(options);
     const folder = await mkdtemp('/tmp/ostraka-test-machine-');
     const container = new Container(folder);
     t.teardown(() => container.#destroy());

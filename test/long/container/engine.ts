@@ -47,7 +47,7 @@ export class Engine {
 
   /** Creates the engine with the image BASE. */
   static async create(t: Teardown): Promise<Engine> {
-    const tree = await debianTree(true);
+    const tree = await debianTree({ bare: true });
     const engine = new Engine(await mkdtemp(join(tmpdir(), 'ostraka-test-')));
     leaveNothing(engine.root);
     t.teardown(() => engine.#destroy());
