@@ -11,8 +11,13 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
-import { allRuns, quickTier, recordDurations, shareNumber, shares, SHARES, type TestRun } from './schedule.js';
+import { affectedTests, changedSince } from './affected.js';
+import { allRuns, quickTier, recordDurations, shareNumber, shares, type TestRun } from './schedule.js';
 import { isUnavoidable, runTestFile, skipReasons, type Outcome } from './test-file.js';
+
+const all = await allRuns();
+const allShares = shares(all);
+const SHARES = allShares.length;
 
 const HELP = `npm test -- [OPTION..] [NAME..]
 npm run test:long -- [OPTION..] [NAME..]
@@ -20,15 +25,16 @@ npm run test:long -- [OPTION..] [NAME..]
   NAME       a folder or a test file below test/, such as e2e or e2e/owner (default: the quick tier, or the long one)
   --all      run all everyday files
   --share N  install what a share of CI needs, and run it; N is a number from 1 to ${SHARES}, or a commit id
+  --changed COMMIT
+             install for and run the tests of all tiers that cover the changes since COMMIT, the closest first
   --list     only print the files and their expected times
   --record   store the times of the files that pass in test/support/durations.json
-  --jobs N   run N files at a time (default: two for each core, at most 8; in a share 2; with other long tests 1)
+  --jobs N   run N files at a time (default: two for each core, at most 8)
   --verbose  also print the output of files that pass
 `;
 
 /** Many tests mostly wait for a daemon's timers, so one file for each core would leave the cores idle. */
 const JOBS = Math.min(8, 2 * availableParallelism());
-const SHARE_JOBS = 2;
 const TIMEOUT_SECONDS = 400;
 const LONG_TIMEOUT_SECONDS = 1200;
 /** A slow file may instead take this many times as long as expected. */
@@ -42,6 +48,7 @@ const { values, positionals } = parseArgs({
     long: { type: 'boolean', default: false },
     all: { type: 'boolean', default: false },
     share: { type: 'string' },
+    changed: { type: 'string' },
     list: { type: 'boolean', default: false },
     record: { type: 'boolean', default: false },
     jobs: { type: 'string' },
@@ -62,18 +69,34 @@ function refuse(message: string): never {
 const share =
   values.share === undefined
     ? undefined
-    : (shareNumber(values.share) ?? refuse(`--share needs a number from 1 to ${SHARES}, or a commit id.`));
+    : (shareNumber(values.share, SHARES) ?? refuse(`--share needs a number from 1 to ${SHARES}, or a commit id.`));
 
 /** The arguments that repeat a run. */
 const label = ({ name, long }: TestRun): string => (long && !name.startsWith('long/') ? `${name} --long` : name);
 
+async function runsAffectedSince(commit: string): Promise<TestRun[]> {
+  const paths = await changedSince(commit).catch((error: unknown) =>
+    refuse(`--changed needs a commit. ${String(error)}`),
+  );
+  const names = await affectedTests(paths);
+  // The long run of a file includes the cases of its everyday run.
+  const longFirst = [...all.filter(({ long }) => long), ...all];
+  return names.flatMap((name) => longFirst.find((run) => run.name === name) ?? []);
+}
+
 /** The runs that the command line asks for, in its order. */
-function select(all: readonly TestRun[]): TestRun[] {
+async function select(): Promise<TestRun[]> {
+  if (values.changed !== undefined) {
+    if (share !== undefined || values.all || positionals.length > 0) {
+      refuse('--changed cannot be combined with names, --all or --share.');
+    }
+    return runsAffectedSince(values.changed);
+  }
   if (share !== undefined) {
     if (values.long || values.all || positionals.length > 0) {
       refuse('--share cannot be combined with names, --all or --long.');
     }
-    return shares(all)[share - 1] ?? [];
+    return allShares[share - 1] ?? [];
   }
   if (positionals.length === 0) {
     return values.long || values.all ? all.filter(({ long }) => long === values.long) : quickTier(all);
@@ -125,12 +148,8 @@ function report(run: TestRun, { passed, seconds, stdout, stderr }: Outcome): boo
 }
 
 async function main(): Promise<void> {
-  const all = await allRuns();
-  const runs = select(all);
-  let defaultJobs = JOBS;
-  if (share !== undefined) defaultJobs = SHARE_JOBS;
-  else if (runs.some(({ long }) => long)) defaultJobs = 1;
-  const jobs = Number(values.jobs ?? defaultJobs);
+  const runs = await select();
+  const jobs = Number(values.jobs ?? JOBS);
   if (!Number.isInteger(jobs) || jobs < 1) refuse('--jobs needs a positive whole number.');
   if (share !== undefined) {
     print(`Share ${share} of ${SHARES}. To repeat it at this commit: npm test -- --share ${share}`);
@@ -139,7 +158,7 @@ async function main(): Promise<void> {
     for (const run of runs) print(`${label(run)} (${[`${run.seconds} s`, ...run.needs].join(', ')})`);
     return;
   }
-  if (share !== undefined) install(runs);
+  if (share !== undefined || values.changed !== undefined) install(runs);
   const failed: string[] = [];
   const measured = new Map<TestRun, number>();
   const work = async (waiting: TestRun[]): Promise<void> => {
@@ -149,9 +168,11 @@ async function main(): Promise<void> {
       else if (skipReasons(outcome.stdout).every(isUnavoidable)) measured.set(run, outcome.seconds);
     }
   };
-  const together = runs.filter(({ alone }) => !alone);
-  await Promise.all(Array.from({ length: jobs }, () => work(together)));
-  await work(runs.filter(({ alone }) => alone));
+  const containers = runs.filter((run) => run.hasContainer);
+  const others = runs.filter((run) => !run.hasContainer);
+  const firstJob = work(containers).then(() => work(others));
+  const otherJobs = Array.from({ length: jobs - 1 }, () => work(others));
+  await Promise.all([firstJob, ...otherJobs]);
   if (values.record) await recordDurations(all, measured);
   if (failed.length > 0) print(`\nFailed: ${failed.join(' ')}`);
   const total = runs.length;

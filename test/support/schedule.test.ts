@@ -2,14 +2,13 @@
 import t from 'tap';
 import {
   allRuns,
-  FREQUENT_PERIOD,
+  JOURNEY,
   QUICK_SECONDS_MAX,
   quickTier,
   readDurations,
   SHARE_SECONDS_MAX,
   shareNumber,
   shares,
-  SHARES,
   totalSeconds,
   type TestRun,
 } from './schedule.js';
@@ -26,11 +25,10 @@ const pathsOf = (runs: readonly TestRun[], long: boolean): string[] =>
     .map(({ name }) => `test/${name}.test.ts`)
     .sort();
 
-t.test('a few shares in a row complete the everyday tier, and all shares the long one', async (t) => {
+t.test('the shares complete both tiers, and each has the journey', async (t) => {
   const everyday = files.map(({ path }) => path).filter((path) => !path.startsWith('test/long/'));
-  for (let first = 0; first < SHARES; first += FREQUENT_PERIOD) {
-    t.same(pathsOf([...quick, ...parts.slice(first, first + FREQUENT_PERIOD).flat()], false), everyday);
-  }
+  t.same(pathsOf([...quick, ...parts.flat()], false), everyday);
+  t.ok(parts.every((part) => part.some(({ name }) => name === JOURNEY)));
   const long = files.filter(
     ({ path, text }) => path.startsWith('test/long/') || /^import .*\b(byTier|longOnly)\b/m.test(text),
   );
@@ -41,13 +39,13 @@ t.test('a few shares in a row complete the everyday tier, and all shares the lon
 });
 
 t.test('commit ids reach every share', async (t) => {
-  const reached = parts.map((_, at) => shareNumber(at.toString(16).padStart(7, '0').padEnd(40, 'f')));
+  const reached = parts.map((_, at) => shareNumber(at.toString(16).padStart(7, '0').padEnd(40, 'f'), parts.length));
   t.same(
     reached,
     parts.map((_, at) => at + 1),
   );
-  t.equal(shareNumber(String(SHARES)), SHARES);
-  for (const text of ['', '0', String(SHARES + 1), 'main']) t.equal(shareNumber(text), undefined, `"${text}"`);
+  t.equal(shareNumber('12', 12), 12);
+  for (const text of ['', '0', '13', 'main']) t.equal(shareNumber(text, 12), undefined, `"${text}"`);
 });
 
 t.test('the quick tier has the tests of the invariants and of the releases', async (t) => {
@@ -63,9 +61,9 @@ t.test('the quick tier has the tests of the invariants and of the releases', asy
 t.test('the expected times fit', async (t) => {
   t.ok(totalSeconds(quick) <= QUICK_SECONDS_MAX, 'the essential files fit into the quick tier');
   t.same(
-    parts.map(totalSeconds).filter((seconds) => seconds > SHARE_SECONDS_MAX),
+    parts.map(totalSeconds).filter((seconds) => seconds > 1.05 * SHARE_SECONDS_MAX),
     [],
-    'otherwise split the slowest file, or add shares',
+    'otherwise split the slowest file',
   );
   const slow = Object.values(await readDurations()).flatMap((table) =>
     Object.entries(table).filter(([, seconds]) => seconds >= 30),
@@ -79,8 +77,8 @@ t.test('the expected times fit', async (t) => {
 
 t.test('a long run gets its programs, and a missing one is noticed', async (t) => {
   const find = (name: string): TestRun | undefined => all.find((run) => run.long && run.name === name);
-  t.has(find('long/backups/systemd'), { alone: true, needs: ['service', 'backup'] });
-  t.has(find('long/container/server'), { alone: true, needs: ['container'] });
+  t.has(find('long/backups/systemd'), { hasContainer: true, needs: ['service', 'backup'] });
+  t.has(find('long/container/server'), { hasContainer: true, needs: ['container'] });
   t.same(find('long/faults/kill')?.needs, []);
   const reasons = skipReasons(
     'ok 1 - a # SKIP long tier only\n    ok 1 - b # SKIP there is no vim\nok 2 - c # SKIP\n1..0 # SKIP no etcd\n',

@@ -13,8 +13,8 @@ export interface TestRun {
   readonly name: string;
   readonly long: boolean;
   readonly seconds: number;
-  /** The file boots a container, whose mount namespace would keep the mounts of other tests alive. */
-  readonly alone: boolean;
+  /** The file starts containers. Two such files would compete for fixed ports. */
+  readonly hasContainer: boolean;
   /** The file tests an invariant, a released format or the project's own rules. */
   readonly essential: boolean;
   /** The groups of native/setup.sh that it needs besides `test`. */
@@ -29,16 +29,10 @@ const DURATIONS = 'test/support/durations.json';
 const DEFAULT_SECONDS = { everyday: 3, long: 200 };
 /** With four files at a time, this is just under ten minutes. */
 export const QUICK_SECONDS_MAX = 2350;
-/**
- * This is about 20 minutes, because most of it are everyday runs, which were measured four at a time. All of CI may
- * take 45.
- */
-export const SHARE_SECONDS_MAX = 3600;
-export const SHARES = 60;
-/** The other everyday runs and FREQUENT_LONG are in one of this many shares. The number divides SHARES. */
-export const FREQUENT_PERIOD = 6;
-/** These long files guard against loss of data. */
-const FREQUENT_LONG = /^long\/(operations\/upgrade|cluster\/short|faults\/(kill|replace-and-lose|power-cut))$/;
+/** With four files at a time, this is about 20 minutes. All of CI may take 45. */
+export const SHARE_SECONDS_MAX = 4400;
+/** Every share uses the installed package as a user does. */
+export const JOURNEY = 'long/journey/journey';
 /**
  * Files are also essential if src/README.md names them or if they read golden files. `data/storage/simulated` runs the
  * suite of I1.
@@ -91,14 +85,14 @@ export async function allRuns(): Promise<TestRun[]> {
     if (hasLongCases && name === undefined) throw new Error(`${path} imports tier.ts, which only test files may do.`);
     if (name === undefined) continue;
     const isLong = name.startsWith('long/');
-    const alone = /\/container\.js';$/m.test(text) || NEEDS.container.test(path);
+    const hasContainer = /\/container\.js';$/m.test(text) || NEEDS.container.test(path);
     if (!isLong) {
       const essential = ESSENTIAL.has(name) || architecture.includes(path) || text.includes('golden');
       runs.push({
         name,
         long: false,
         seconds: durations.everyday[name] ?? DEFAULT_SECONDS.everyday,
-        alone,
+        hasContainer,
         essential,
         needs: [],
       });
@@ -108,15 +102,14 @@ export async function allRuns(): Promise<TestRun[]> {
       const needs = Object.entries(NEEDS).flatMap(([group, pattern]) =>
         pattern.test(`${path}\n${text}`) ? [group] : [],
       );
-      runs.push({ name, long: true, seconds, alone, essential: false, needs });
+      runs.push({ name, long: true, seconds, hasContainer, essential: false, needs });
     }
   }
   return runs.sort((a, b) => b.seconds - a.seconds);
 }
 
-/** A run that is alone counts twice, because the second job of its share waits. */
 export function totalSeconds(runs: readonly TestRun[]): number {
-  return runs.reduce((sum, { seconds, alone }) => sum + (alone ? 2 * seconds : seconds), 0);
+  return runs.reduce((sum, { seconds }) => sum + seconds, 0);
 }
 
 /** Returns the essential runs, and as many of the fastest other everyday runs as fit. */
@@ -128,28 +121,29 @@ export function quickTier(all: readonly TestRun[]): TestRun[] {
   return all.filter((run) => chosen.includes(run));
 }
 
-/** Adds each run to the part that has the least work so far. */
+/** Adds each run to the part that has the least work so far. Containers come first, because they cannot overlap. */
 function divide(runs: readonly TestRun[], count: number): TestRun[][] {
   const parts = Array.from({ length: count }, (): TestRun[] => []);
-  for (const run of runs.toSorted((a, b) => totalSeconds([b]) - totalSeconds([a]))) {
-    parts.reduce((least, part) => (totalSeconds(part) < totalSeconds(least) ? part : least)).push(run);
+  const containers = runs.filter((run) => run.hasContainer);
+  const others = runs.filter((run) => !run.hasContainer);
+  for (const run of [...containers, ...others]) {
+    const lightest = parts.reduce((least, part) => (totalSeconds(part) < totalSeconds(least) ? part : least));
+    lightest.push(run);
   }
   return parts;
 }
 
-/** Divides what the quick tier leaves out. */
+/** Divides what the quick tier leaves out into as few shares as fit. */
 export function shares(all: readonly TestRun[]): TestRun[][] {
   const quick = quickTier(all);
-  const rare = all.filter(({ long, name }) => long && !FREQUENT_LONG.test(name));
-  const others = all.filter((run) => !quick.includes(run) && !rare.includes(run));
-  const frequent = divide(others, FREQUENT_PERIOD);
-  return divide(rare, SHARES).map((part, at) =>
-    all.filter((run) => part.includes(run) || frequent[at % FREQUENT_PERIOD]?.includes(run)),
-  );
+  const journey = all.filter(({ name }) => name === JOURNEY);
+  const others = all.filter((run) => !quick.includes(run) && !journey.includes(run));
+  const count = Math.ceil(totalSeconds(others) / (SHARE_SECONDS_MAX - totalSeconds(journey)));
+  return divide(others, count).map((part) => [...journey, ...part]);
 }
 
-/** Turns a share's number, counted from 1, or a commit id into a share's number. */
-export function shareNumber(text: string): number | undefined {
-  if (/^[0-9a-f]{7,64}$/.test(text)) return (parseInt(text.slice(0, 7), 16) % SHARES) + 1;
-  return /^[1-9]\d*$/.test(text) && Number(text) <= SHARES ? Number(text) : undefined;
+/** Turns a share's number, counted from 1, or a commit id into the number of one of `count` shares. */
+export function shareNumber(text: string, count: number): number | undefined {
+  if (/^[0-9a-f]{7,64}$/.test(text)) return (parseInt(text.slice(0, 7), 16) % count) + 1;
+  return /^[1-9]\d*$/.test(text) && Number(text) <= count ? Number(text) : undefined;
 }

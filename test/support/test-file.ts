@@ -14,10 +14,19 @@ export interface Outcome {
 const GRACE_SECONDS = 30;
 const withoutHooks = new URL('./without-hooks.js', import.meta.url).href;
 
+/**
+ * Each file gets a mount namespace where that is allowed. A container or a network namespace of one test would
+ * otherwise copy the mounts of the others, and keep them alive.
+ */
+const UNSHARE = ['unshare', '--mount', '--propagation', 'slave'];
+const probe = await run('env', [...UNSHARE, 'true'], { mayFail: true });
+const isolation = probe.code === 0 ? UNSHARE : [];
+
 /** A file passes if it exits with 0, prints the plan that ends complete TAP output, and reports no failure. */
 export async function runTestFile(path: string, env: NodeJS.ProcessEnv, timeoutSeconds: number): Promise<Outcome> {
   const startMs = performance.now();
-  const { code, signal, stdout, stderr } = await run(process.execPath, [`--import=${withoutHooks}`, path], {
+  const command = [...isolation, process.execPath, `--import=${withoutHooks}`, path];
+  const { code, signal, stdout, stderr } = await run('env', command, {
     cwd: packageRoot,
     env: { ...env, TAP_TIMEOUT: String(timeoutSeconds) },
     limitMs: (timeoutSeconds + GRACE_SECONDS) * 1000,

@@ -1,6 +1,6 @@
 /** Builds an earlier release from the repository's history, with this checkout's packages. */
 import { mkdtemp, rm, symlink } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { lacking, shell } from '../../support/place.js';
@@ -8,6 +8,20 @@ import type { Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
 const BUILD_LIMIT_MS = 15 * 60_000;
+
+const CACHE = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'ostraka/releases');
+
+/** Builds the release in $1, or unpacks what an earlier test has built from the archive $2. */
+const BUILD = `set -e
+cd "$1"
+mkdir -p "\${2%/*}"
+exec 9>"$2.lock"
+flock 9
+if [ -f "$2" ]; then exec tar -xf "$2"; fi
+sh native/build.sh
+node_modules/.bin/tsc -p . --noCheck
+tar -cf "$2.new" dist native/*/build
+mv "$2.new" "$2"`;
 
 /** The program looks here first. This checkout builds one SQLite module for both kinds of pool. */
 const ADD_PACKAGES = `set -e
@@ -38,7 +52,7 @@ export async function releasedProgram(
   t.teardown(() => rm(folder, { recursive: true, force: true }));
   await shell('git -C "$1" archive "$2" -- . ":!test" | tar -x -C "$3"', [packageRoot, commit, folder]);
   await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
-  await shell('cd "$1" && sh native/build.sh && node_modules/.bin/tsc -p . --noCheck', [folder], {
+  await shell(BUILD, [folder, join(CACHE, `${commit}.tar`)], {
     limitMs: BUILD_LIMIT_MS,
   });
   await shell(ADD_PACKAGES, [folder, ...packages], { limitMs: BUILD_LIMIT_MS });
