@@ -9,7 +9,7 @@ import type { Pool } from '../../src/pool/pool.js';
 import type { ControlRequest } from '../../src/admin/operations.js';
 import { ask } from '../admin/ask.js';
 import { readFile, writeFile } from '../pool/pool-rig.js';
-import { byTier } from '../support/tier.js';
+import { bySoak, byTier } from '../support/tier.js';
 import { run } from './driver.js';
 import { historyOf, withQuickRebuilds, type Step } from './history.js';
 import { badShards, locationsIn, recordsOn, strandedRecords } from './oracle.js';
@@ -439,7 +439,7 @@ await t.test('crashes and power cuts during a rebuild lose nothing, and it goes 
 
 await t.test('random histories in which disks die keep all invariants', async (t) => {
   let rebuilds = 0;
-  for (let seed = 1; seed <= byTier(6, 60); seed++) {
+  for (let seed = 1; seed <= byTier(6, bySoak(14, 60)); seed++) {
     const history = withQuickRebuilds(historyOf(3 * seed));
     const steps = history.steps.map((step): Step =>
       step.kind === 'fault' && step.seed % 2 === 0 ? { ...step, fault: 'dies' } : step,

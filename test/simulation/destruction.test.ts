@@ -1,9 +1,11 @@
 /** Runs the histories of destruction.ts. OSTRAKA_SEEDS=FIRST-LAST chooses others. */
 import t from 'tap';
-import { byTier } from '../support/tier.js';
+import { bySoak, byTier } from '../support/tier.js';
 import { Destruction } from './destruction.js';
 
-const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? byTier('2-3', '1-24')).split('-').map(Number);
+const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? byTier('2-3', bySoak('1-12', '1-24')))
+  .split('-')
+  .map(Number);
 
 t.test('a pool that grows from one disk survives every loss that its status allows', async (t) => {
   const tally = new Map<string, number>();

@@ -4,11 +4,19 @@
  * it.
  */
 
-const isLong = process.env.OSTRAKA_LONG === '1';
+const isSoak = process.env.OSTRAKA_SOAK === '1';
+const isLong = isSoak || process.env.OSTRAKA_LONG === '1';
 
 /** Chooses a number of seeds or a list of cases. `all` must include everything that `few` covers. */
 export function byTier<T>(few: T, all: T): T {
   return isLong ? all : few;
+}
+
+/**
+ * Chooses how often a long test repeats itself. `usual` must reach every variant, and OSTRAKA_SOAK=1 selects `many`.
+ */
+export function bySoak<T>(usual: T, many: T): T {
+  return isSoak ? many : usual;
 }
 
 /** The `skip` option of a slow test that only the long tier runs. */

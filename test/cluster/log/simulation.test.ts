@@ -3,7 +3,7 @@ import t from 'tap';
 import type { Condition } from '../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { headKey } from '../../../src/cluster/log/layout.js';
-import { byTier, longOnly } from '../../support/tier.js';
+import { bySoak, byTier, longOnly } from '../../support/tier.js';
 import { World } from './world.js';
 
 const STEPS = 60;
@@ -19,7 +19,7 @@ async function run(seed: number, ignores?: (condition: Condition) => boolean): P
 
 t.test('no acknowledged entry is lost, and a replaced leader changes nothing', async (t) => {
   const totals = new Map<string, number>();
-  for (let seed = first; seed < first + byTier(2, 20); seed++) {
+  for (let seed = first; seed < first + byTier(2, bySoak(6, 20)); seed++) {
     for (const [name, count] of Object.entries((await run(seed)).counts)) {
       totals.set(name, (totals.get(name) ?? 0) + count);
     }
@@ -51,7 +51,7 @@ for (const evidence of [
   { stores: false, nodes: true },
 ]) {
   t.test(`a restored etcd halts the cluster, with the evidence ${JSON.stringify(evidence)} (I14)`, async (t) => {
-    for (let seed = first; seed < first + byTier(2, 30); seed++) {
+    for (let seed = first; seed < first + byTier(2, bySoak(6, 30)); seed++) {
       await t.resolves(new World(seed).runRollback(8, evidence), `seed ${seed}`);
     }
   });

@@ -1,7 +1,7 @@
 /** Runs moves and splits under faults with many seeds, and shows that the world notices when a guard is removed. */
 import t from 'tap';
 import { SplitBuckets } from '../../../src/engine/namespace/transactions/split-buckets.js';
-import { byTier } from '../../support/tier.js';
+import { bySoak, byTier } from '../../support/tier.js';
 import { World } from './world.js';
 
 const first = Number(process.env.OSTRAKA_SEED ?? 1);
@@ -10,7 +10,7 @@ const seeds = (count: number): number[] =>
 
 for (const ending of ['calm', 'etcd is lost'] as const) {
   t.test(`no key is lost, repeated or stranded: ${ending}`, async (t) => {
-    for (const seed of seeds(byTier(2, 60))) {
+    for (const seed of seeds(byTier(2, bySoak(12, 60)))) {
       const world = new World(seed);
       await t.resolves(world.run(ending), `seed ${seed}`);
       t.ok(Object.values(world.counts).every(Boolean), JSON.stringify(world.counts));

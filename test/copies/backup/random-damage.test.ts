@@ -11,7 +11,7 @@ import { parseKeep } from '../../../src/copies/backup/retention.js';
 import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
 import { inoAt } from '../../engine/history/mirrors/support.js';
 import { MemoryBucket } from './repository/memory-bucket.js';
-import { byTier } from '../../support/tier.js';
+import { bySoak, byTier } from '../../support/tier.js';
 import { check, restored, unreadably, withStore, writeNoise } from './damage-support.js';
 import { HOUR_MS, type Machine, type World } from './machines.js';
 
@@ -164,7 +164,7 @@ async function history(test: Test, seed: number): Promise<void> {
   await compare(true);
 }
 
-const [first = 1, last = byTier(5, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [first = 1, last = byTier(5, bySoak(12, 100))] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= last; seed++) {
   void t.test(`history ${seed}`, (test) => test.resolves(history(test, seed)));
 }

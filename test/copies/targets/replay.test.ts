@@ -13,9 +13,9 @@ import { outgoing, receiveStream, SOURCE, streamOf } from '../../engine/history/
 import { rollBack } from '../../engine/history/rollback/rig.js';
 import { contentOfReader } from '../../engine/objects/fixture.js';
 import { OutboxRig } from '../../engine/objects/outbox/rig.js';
-import { byTier } from '../../support/tier.js';
+import { bySoak, byTier } from '../../support/tier.js';
 
-const SEEDS = Number(process.env.SEEDS ?? byTier(12, 300));
+const SEEDS = Number(process.env.SEEDS ?? byTier(12, bySoak(60, 300)));
 const KEYS = ['a', 'b', 'c', 'd/e', 'odd//key', 'a/x', 'b/x'];
 const ALL = { prefix: '', delimiter: '', after: '', limit: 1000 };
 const RULE = {

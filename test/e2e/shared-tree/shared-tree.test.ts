@@ -8,7 +8,7 @@ import { errnoNumber } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
-import { byTier } from '../../support/tier.js';
+import { bySoak, byTier } from '../../support/tier.js';
 import { loseTwoDisks, TestBucket, unless } from './bucket.js';
 import { ModelActor } from './model-actor.js';
 
@@ -17,7 +17,7 @@ const { pool } = served;
 const alice = served.clientFor(await served.createKey('alice', '--uid', '1234', '--gid', '2345'));
 
 async function model(t: Test, bucket: TestBucket, firstSeed: number): Promise<void> {
-  const [rounds, actors, steps] = byTier([1, 2, 40], [3, 5, 80]);
+  const [rounds, actors, steps] = byTier([1, 2, 40], [bySoak(1, 3), 5, 80]);
   await mkdir(bucket.at('shared'));
   for (let round = 0; round < rounds; round++) {
     const seeds = Array.from({ length: actors }, (_, actor) => firstSeed + round * actors + actor);

@@ -21,7 +21,7 @@ import {
   receiveStream,
   TARGET,
 } from '../../../engine/history/mirrors/support.js';
-import { byTier } from '../../../support/tier.js';
+import { bySoak, byTier } from '../../../support/tier.js';
 import { MemoryBucket } from './memory-bucket.js';
 import { TestBackup } from './support.js';
 
@@ -119,7 +119,7 @@ async function history(test: Test, seed: number): Promise<number> {
   return points.length;
 }
 
-const [first = 1, last = byTier(1, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [first = 1, last = byTier(1, bySoak(10, 100))] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= last; seed++) {
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'points were restored');

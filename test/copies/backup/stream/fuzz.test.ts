@@ -20,7 +20,7 @@ import {
   receiveStream,
   streamOf,
 } from '../../../engine/history/mirrors/support.js';
-import { byTier } from '../../../support/tier.js';
+import { bySoak, byTier } from '../../../support/tier.js';
 
 const INTO = ['copy'];
 
@@ -146,7 +146,8 @@ async function fuzz(test: Test, seed: number, rounds: number): Promise<Set<strin
   return outcomes;
 }
 
-const [firstSeed = 1, lastSeed = byTier(1, 30)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [firstSeed = 1, lastSeed = byTier(1, bySoak(8, 30))] =
+  process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = firstSeed; seed <= lastSeed; seed++) {
   void t.test(`seed ${seed}`, async (test) => {
     test.ok((await fuzz(test, seed, byTier(15, 40))).has('EBADMSG'), 'some changes were refused');

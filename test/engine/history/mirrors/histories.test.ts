@@ -8,7 +8,7 @@ import { must } from '../../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../../src/base/async/clock.js';
 import type { Outgoing, ReceiveOptions } from '../../../../src/engine/namespace/api/mirrors.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
-import { byTier } from '../../../support/tier.js';
+import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
 import { collect, indexAfter, openPool, type Pool, rowsByTable, type Test } from '../../namespace/fixture.js';
 import { readTree } from '../snapshots/trees.js';
@@ -159,7 +159,8 @@ async function history(test: Test, seed: number): Promise<number> {
   return sentBytes;
 }
 
-const [first = 1, lastSeed = byTier(2, 100)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [first = 1, lastSeed = byTier(2, bySoak(12, 100))] =
+  process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= lastSeed; seed++) {
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'data was sent');

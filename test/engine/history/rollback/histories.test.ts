@@ -5,7 +5,7 @@ import { must } from '../../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
 import { isDirectory } from '../../../../src/engine/namespace/api/modes.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
-import { byTier } from '../../../support/tier.js';
+import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
 import {
   codeOf,
@@ -166,7 +166,7 @@ async function lockedHistory(test: Test, seed: number): Promise<void> {
 }
 
 t.setTimeout(900_000);
-for (let seed = 1; seed <= byTier(3, 40); seed++) {
+for (let seed = 1; seed <= byTier(3, bySoak(12, 40)); seed++) {
   void t.test(`history ${seed}`, async (test) => {
     await lockedHistory(test, seed);
     test.ok((await history(test, seed)) > 0, 'there were rollbacks');

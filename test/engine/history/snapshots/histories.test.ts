@@ -8,7 +8,7 @@ import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import type { PoolNamespace } from '../../../../src/engine/filesystem/pool-namespace.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
-import { byTier } from '../../../support/tier.js';
+import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
 import { collect, indexAfter, openPool, ROOT, rowsByTable, type Test } from '../../namespace/fixture.js';
 import { checkDiff } from './applied-diff.js';
@@ -106,7 +106,7 @@ async function history(test: Test, seed: number): Promise<number> {
   return compared;
 }
 
-for (let seed = 1; seed <= byTier(2, 20); seed++) {
+for (let seed = 1; seed <= byTier(2, bySoak(6, 20)); seed++) {
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'snapshots were compared');
   });

@@ -4,7 +4,7 @@ import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
 import { lateIndex } from '../../../metadata/index/late-index.js';
-import { byTier } from '../../../support/tier.js';
+import { bySoak, byTier } from '../../../support/tier.js';
 import { checkRows } from '../../namespace/check.js';
 import { collect, openPool, pattern, ROOT, rowsByTable, writeFile, type Pool } from '../../namespace/fixture.js';
 import { OutboxRig } from '../../objects/outbox/rig.js';
@@ -70,7 +70,7 @@ function withFewSeeds(random: Random): Random {
   });
 }
 
-const [first = 1, last = byTier(1, 40)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
+const [first = 1, last = byTier(1, bySoak(6, 40))] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= last; seed++) {
   t.test(`history ${seed}, on a source and on its replica`, async (t) => {
     const source = await openPool(t, seed % 2 === 0 ? { wrap: lateIndex } : {});
