@@ -3,14 +3,18 @@
  * calls.
  */
 import t from 'tap';
-import { byTier } from '../support/tier.js';
+import { bySoak, byTier } from '../support/tier.js';
 import { run } from './driver.js';
 import { historyOf } from './history.js';
 import { killedWorkers, profiles } from './mutations/profiles.js';
 import { testSeeds } from './seeds.js';
 
-// test/long/simulation has further seeds.
-await testSeeds(t, 1, byTier(15, 100));
+const seedsUpTo = (last: number): number[] => Array.from({ length: last }, (_, at) => at + 1);
+/** These add what the first 32 lack: a long history with workers, seven disks, and rare requests to heal and drain. */
+const RARE_SEEDS = [42, 49, 51, 82, 89, 193];
+const longSeeds = bySoak([...seedsUpTo(32), ...RARE_SEEDS], seedsUpTo(300));
+
+await testSeeds(t, byTier(seedsUpTo(15), longSeeds));
 
 await t.test('so do some on disks that can free only whole files', async (test) => {
   for (let seed = 31; seed <= byTier(33, 40); seed++) {

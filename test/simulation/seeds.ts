@@ -1,14 +1,14 @@
-/** Simulates a range of seeds. Their histories must keep all invariants, and together cover the main kinds of event. */
+/** Simulates a list of seeds. Their histories must keep all invariants, and together cover the main kinds of event. */
 import type { Test } from 'tap';
 import { run } from './driver.js';
 import { describeStep, historyOf } from './history.js';
 
-export async function testSeeds(t: Pick<Test, 'test'>, first: number, last: number): Promise<void> {
-  await t.test(`the seeds ${first} to ${last} hold all invariants`, async (test) => {
+export async function testSeeds(t: Pick<Test, 'test'>, seeds: readonly number[]): Promise<void> {
+  await t.test(`${seeds.length} seeds hold all invariants`, async (test) => {
     let crashes = 0;
     let faults = 0;
     const seen = new Set<string>();
-    for (let seed = first; seed <= last; seed++) {
+    for (const seed of seeds) {
       const history = historyOf(seed);
       const { error, counts, tally } = await run(history);
       for (const what of tally.keys()) seen.add(what);
