@@ -1,5 +1,5 @@
 /**
- * Kills the daemon 200 times (OSTRAKA_KILLS) at random moments of a mixed load, and every fourth time also during the
+ * Kills the daemon 40 times (OSTRAKA_KILLS) at random moments of a mixed load, and every fourth time also during the
  * recovery (I3, I4, I10). `kill-writer.ts` verifies that no acknowledged byte is lost or torn, and does so again after
  * a clean stop. Finally all files are deleted, and their space must be freed.
  *
@@ -15,11 +15,12 @@ import { fileURLToPath } from 'node:url';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { TestPool, sleep, until, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { bySoak } from '../../support/tier.js';
 import { describeTree, differences, smallTree } from '../../support/tree.js';
 import type { Stopped, Verified } from './kill-writer.js';
 import { MixedPool } from './mixed-pool.js';
 
-const KILLS = Number(process.env.OSTRAKA_KILLS ?? 200);
+const KILLS = Number(process.env.OSTRAKA_KILLS ?? bySoak(40, 200));
 const SEED = Number(process.env.OSTRAKA_SEED ?? Date.now() % 1_000_000);
 const POOLS = 2;
 const MiB = 1024 ** 2;

@@ -1,15 +1,24 @@
-/** Removes any two disks of a mounted or unmounted pool, then a third, and then returns them all (I2, I6, I7, I8). */
+/** Removes two disks of a mounted or unmounted pool, then a third, and then returns them all (I2, I6, I7, I8). */
 import t from 'tap';
 import { rename, writeFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { exists, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { bySoak } from '../../support/tier.js';
 import { differences, digests, randomFile, sha256, smallTree } from '../../support/tree.js';
 
-const pairs: [number, number][] = [];
+const allPairs: [number, number][] = [];
 for (let a = 0; a < 6; a++) {
-  for (let b = a + 1; b < 6; b++) pairs.push([a, b]);
+  for (let b = a + 1; b < 6; b++) allPairs.push([a, b]);
 }
+/** Each disk is missing at least once. test/simulation/destruction.test.ts takes disks away in every combination. */
+const somePairs: [number, number][] = [
+  [0, 1],
+  [2, 3],
+  [4, 5],
+  [0, 3],
+];
+const pairs = bySoak(somePairs, allPairs);
 
 async function fill(pool: TestPool): Promise<Map<string, string>> {
   await run('cp', ['-a', smallTree, pool.at('tree')]);
@@ -33,7 +42,7 @@ async function missing(pool: TestPool): Promise<string[]> {
 const healed = (pool: TestPool): Promise<void> =>
   until('everything is healed', async () => (await pool.status()).endangered_blobs === 0, 60_000);
 
-t.test('any two of six moved away while unmounted', async (t) => {
+t.test('two of six moved away while unmounted', async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   const want = await fill(pool);

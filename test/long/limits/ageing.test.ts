@@ -13,9 +13,11 @@ import { mountedDrive } from '../../support/ageing/mounted-drive.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
+import { bySoak } from '../../support/tier.js';
 
 const DISKS = 7;
 const SEED = 1;
+const ROUNDS = bySoak(6, 10);
 const SECTOR_BYTES = 4096;
 const ROTTEN_SECTORS = 8;
 
@@ -74,6 +76,7 @@ t.test('a pool that is nearly full and never idle', async (t) => {
       pause: () => Promise.resolve(),
     },
     SEED,
+    ROUNDS,
   ).catch(async (error: unknown) => {
     const sizes = await run('du', ['-k', '-d', '1', ...pool.disks], { mayFail: true });
     const log = await pool.daemonLog();

@@ -21,6 +21,7 @@ import type { Rows } from '../../simulation/world/replicas.js';
 import { World } from '../../simulation/world/world.js';
 
 const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? '1').split('-').map(Number);
+const ROUNDS = 10;
 const DISKS = 6;
 /** The data disks are too small for a log, so the first three disks only vote. */
 const VOTERS = 3;
@@ -102,7 +103,7 @@ for (let seed = first; seed <= last; seed++) {
     for (let voter = 1; voter <= VOTERS; voter++) world.medium(voter).capacityBytes = GiB;
     const pool = await world.start();
     const live = async (): Promise<void> => {
-      await liveALifetime(t, await machineOf(world, pool), seed);
+      await liveALifetime(t, await machineOf(world, pool), seed, ROUNDS);
       t.same((await check({ index: pool.index, clock: world.clockOf(pool) })).findings, []);
     };
     await world.within(live(), DAY_MS, 'the history').catch((error: unknown) => {

@@ -1,6 +1,6 @@
 /**
- * The ageing test. All workloads keep a pool 85 to 90 % full, and write ten times its capacity. Sectors rot and two
- * disks die, and nobody types a repair. No write may fail, every read must match the model, and the index must stop
+ * The ageing test. All workloads keep a pool 85 to 90 % full, and write its capacity in each round. Sectors rot and
+ * two disks die, and nobody types a repair. No write may fail, every read must match the model, and the index must stop
  * growing (I18, I19).
  */
 import type { Test } from 'tap';
@@ -8,11 +8,8 @@ import type { SpaceReport } from '../../../src/admin/monitoring/api/space-report
 import type { Drive } from './drive.js';
 import { AgeingHistory } from './history.js';
 
-const ROUNDS = 10;
 const FILL = 0.895;
 const SHARES = { image: 0.3, maildir: 0.25, generations: 0.2, versions: 0.25 };
-/** The rounds at whose start a disk dies. Sectors rot at the start of the others. */
-const DEATHS = [3, 6];
 
 export interface Machine {
   readonly drive: Drive;
@@ -30,7 +27,9 @@ export interface Machine {
   pause(): Promise<void>;
 }
 
-export async function liveALifetime(t: Test, machine: Machine, seed: number): Promise<void> {
+export async function liveALifetime(t: Test, machine: Machine, seed: number, rounds: number): Promise<void> {
+  /** The rounds at whose start a disk dies. Sectors rot at the start of the others. */
+  const deaths = [Math.floor(rounds / 3), Math.floor((2 * rounds) / 3)];
   const { usableBytes, use: emptyUse } = await machine.space();
   /**
    * The log, the index and what the disks' file systems reserve are not the users' to fill. They may grow by a tenth of
@@ -62,16 +61,16 @@ export async function liveALifetime(t: Test, machine: Machine, seed: number): Pr
   await history.begin(() => machine.pause()).catch(explain);
   const fills: number[] = [];
   const indexSizes: number[] = [];
-  for (let round = 0; round < ROUNDS; round++) {
+  for (let round = 0; round < rounds; round++) {
     history.capacityBytes = await capacityBytes(disks);
-    if (DEATHS.includes(round)) {
-      await machine.killDisk(DEATHS.indexOf(round));
+    if (deaths.includes(round)) {
+      await machine.killDisk(deaths.indexOf(round));
       // The users see that the pool has shrunk, and delete data.
       history.capacityBytes -= usableBytes / machine.disks;
       await history.makeRoom(0);
       disks--;
     } else {
-      await machine.rotSectors(DEATHS.length + (round % (machine.disks - DEATHS.length)));
+      await machine.rotSectors(deaths.length + (round % (machine.disks - deaths.length)));
     }
     const endBytes = model.writtenBytes + firstBytes;
     while (model.writtenBytes < endBytes) {
@@ -93,7 +92,7 @@ export async function liveALifetime(t: Test, machine: Machine, seed: number): Pr
   }
   const inBand = fills.filter((fill) => fill >= 0.85 && fill <= 0.9).length / fills.length;
   t.ok(inBand > 0.95, `the pool was 85 to 90 % full after ${(100 * inBand).toFixed(1)} % of the steps`);
-  const growth = Math.max(...indexSizes.slice(ROUNDS / 2)) / Math.max(...indexSizes.slice(0, ROUNDS / 2));
+  const growth = Math.max(...indexSizes.slice(rounds / 2)) / Math.max(...indexSizes.slice(0, rounds / 2));
   t.ok(
     growth < 1.3,
     `for each byte of data, the index was ${growth.toFixed(2)} times as large in the second half as in the first`,
