@@ -1,5 +1,5 @@
 // The device without Node and without a kernel: a SOCK_SEQPACKET socket keeps message boundaries as /dev/fuse does.
-// Built with the address and undefined-behaviour sanitizers by test/native/fuse/sanitizer.test.ts; prints what failed
+// Built with the address and undefined-behaviour sanitizers by native/sanitize.sh; prints what failed
 // and exits 1.
 #include <errno.h>
 #include <fcntl.h>
