@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { DEBIAN_FOLDER } from '../base/debian-layout.js';
+import { BUNDLE_FOLDER } from '../base/entry-points.js';
 import { OperatingError } from '../base/errors.js';
 import { packageRoot, packageVersion } from '../base/package-root.js';
 import type { PackagedNode } from './packaged-node.js';
@@ -14,22 +15,11 @@ import { runTool, type Tree } from './tree.js';
 /** dpkg unpacks the program here. */
 export const FILES = `${DEBIAN_FOLDER}/files`;
 
-/** better-sqlite3 uses this package only while npm installs it. */
-const INSTALLER = 'prebuild-install';
-
 /** The console's bundle contains these packages. */
-const BUNDLED = ['preact', 'uplot'];
+const BUNDLED = ['node_modules/preact', 'node_modules/uplot'];
 
 /** native/setup.sh has built and tested it. */
 const SQLITE_MODULE = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
-
-/**
- * The files of an npm package that Node or gRPC may load, and the folders that it never does. `dist-es` is for
- * bundlers.
- */
-const LOADED = /\.(js|cjs|mjs|json|proto)$/;
-const NOT_LOADED =
-  /(^|\/)(node_modules|tests?|docs|examples?|benchmarks?|coverage|dist-es|\.[^/]+)(\/|$)|^(bin\.js|eslint\.config\.js|tsconfig\.json)$/;
 
 export interface Manifest {
   readonly name: string;
@@ -57,35 +47,6 @@ export async function filesBelow(folder: string): Promise<string[]> {
     .sort();
 }
 
-/** Finds the folder of a dependency as Node does, relative to the project. */
-function findPackage(name: string, from: string): string {
-  const folder = join(from, 'node_modules', name);
-  if (existsSync(join(packageRoot, folder, 'package.json'))) return folder;
-  if (from === '.') {
-    throw new OperatingError('ENOENT', `the npm package ${name} is not installed`, { hint: 'Run "npm run setup".' });
-  }
-  return findPackage(name, dirname(from));
-}
-
-/**
- * Returns the folders of the packages that the code imports, and of all that they depend on. Optional dependencies are
- * left out.
- */
-async function packagesOf(code: string): Promise<string[]> {
-  const { dependencies = {} } = await readManifest(packageRoot);
-  const imported = new Set(
-    [...code.matchAll(/(?:from |import ?\(?)['"]((?:@[\w.-]+\/)?[\w.-]+)/g)].map(([, name]) => name),
-  );
-  const roots = Object.keys(dependencies).filter((name) => imported.has(name));
-  const folders = new Set(roots.map((name) => findPackage(name, '.')));
-  for (const folder of folders) {
-    for (const name of Object.keys((await readManifest(join(packageRoot, folder))).dependencies ?? {})) {
-      if (name !== INSTALLER) folders.add(findPackage(name, folder));
-    }
-  }
-  return [...folders].sort();
-}
-
 async function licenceAt(subject: string, candidates: readonly string[]): Promise<Licence> {
   const path = candidates.find((each) => existsSync(each));
   if (path === undefined) {
@@ -94,15 +55,6 @@ async function licenceAt(subject: string, candidates: readonly string[]): Promis
     });
   }
   return { subject, text: await readFile(path, 'utf8') };
-}
-
-async function addPackage(tree: Tree, folder: string): Promise<Licence> {
-  const source = join(packageRoot, folder);
-  const files = await filesBelow(source);
-  for (const file of files.filter((each) => LOADED.test(each) && !NOT_LOADED.test(each))) {
-    await tree.copy(join(source, file), join(FILES, folder, file));
-  }
-  return licenceOf(source, files);
 }
 
 async function licenceOf(source: string, files: readonly string[]): Promise<Licence> {
@@ -167,16 +119,8 @@ export async function addProgramFiles(
     join(FILES, 'package.json'),
     `${JSON.stringify({ name, version: await packageVersion(), type: 'module' })}\n`,
   );
-  let code = '';
-  for (const file of await filesBelow(join(packageRoot, 'dist/src'))) {
-    if (!file.endsWith('.js') || file.startsWith('packaging/')) continue;
-    // The package has no source maps, and runs no file through its "#!" line.
-    const text = (await readFile(join(packageRoot, 'dist/src', file), 'utf8')).replace(
-      /^(#!|\/\/# sourceMappingURL=).*/gm,
-      '',
-    );
-    await tree.write(join(FILES, 'dist/src', file), text);
-    code += text;
+  for (const file of await filesBelow(BUNDLE_FOLDER)) {
+    await tree.copy(join(BUNDLE_FOLDER, file), join(FILES, 'dist/bundle', file));
   }
   const prefix = dirname(dirname(node.path));
   const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) =>
@@ -188,11 +132,12 @@ export async function addProgramFiles(
     { subject: 'SQLite, which is compiled into better-sqlite3', text: 'SQLite is in the public domain.' },
     { subject: 'SQLite3 Multiple Ciphers, which encrypts the index', text: await cipherNotices() },
   ];
-  for (const folder of await packagesOf(code)) licences.push(await addPackage(tree, folder));
   for (const file of await filesBelow(join(packageRoot, 'dist/web'))) {
     await tree.copy(join(packageRoot, 'dist/web', file), join(FILES, 'dist/web', file));
   }
-  for (const source of BUNDLED.map((each) => join(packageRoot, findPackage(each, '.')))) {
+  const packages = JSON.parse(await readFile(join(BUNDLE_FOLDER, 'packages.json'), 'utf8')) as string[];
+  for (const folder of [...packages, ...BUNDLED]) {
+    const source = join(packageRoot, folder);
     licences.push(await licenceOf(source, await readdir(source)));
   }
   return { binaries: await addBinaries(tree, node), licences };

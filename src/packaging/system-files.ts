@@ -2,9 +2,8 @@
  * Generates the files that connect the program to the system: its launchers, the helpers for mount(8), and the systemd
  * units.
  */
-import { pathToFileURL } from 'node:url';
 import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/debian-layout.js';
-import { packageRoot } from '../base/package-root.js';
+import { LOADER_OPTIONS } from '../base/entry-points.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
 import { unitNames, unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
 import { foldersOf } from '../pool/config/folders.js';
@@ -64,15 +63,13 @@ export function templateUnits(): Unit[] {
  * The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the
  * environment names.
  */
-const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/src/pool/process/print-heap-option.js" || echo ${heapOption(0)})`;
+const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/bundle/heap-option.js" || echo ${heapOption(0)})`;
 
 export async function addSystemFiles(tree: Tree): Promise<void> {
-  await tree.write(DEBIAN_COMMAND, launcher(['$root/dist/src/cli/main.js']), 0o755);
-  const inCopy = (word: string): string =>
-    word.startsWith(HEAP_OPTION)
-      ? HEAP_AT_START
-      : word.replace(pathToFileURL(packageRoot).href, '$root').replace(packageRoot, '$root');
-  await tree.write(`${FILES}/daemon`, launcher(daemonCommand().slice(1).map(inCopy)), 0o755);
+  await tree.write(DEBIAN_COMMAND, launcher(['$root/dist/bundle/ostraka.js']), 0o755);
+  const options = daemonCommand().slice(1, -1);
+  const fixedOptions = options.filter((word) => !word.startsWith(HEAP_OPTION) && !LOADER_OPTIONS.includes(word));
+  await tree.write(`${FILES}/daemon`, launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);
   for (const [name, verb] of Object.entries(HELPERS)) {
     await tree.write(`/usr/sbin/${name}`, `#!/bin/sh\n${PACKAGE_MARK}\nexec ${DEBIAN_COMMAND} ${verb} "$@"\n`, 0o755);
   }
