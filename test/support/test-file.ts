@@ -52,6 +52,7 @@ const UNAVOIDABLE = [
   /^root may write everywhere$/,
   /\bLinux \d/,
   /^no memory cgroup/,
+  /^the kernel has no IPv6/,
   // Only the long run of that test installs systemd.
   /^needs systemd-analyze$/,
   /knows no immutable files$/,
