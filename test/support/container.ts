@@ -26,13 +26,13 @@ import { run, type RunResult } from './run.js';
 
 /** Increase this when the list of packages changes. */
 const TREE_VERSION = 1;
-const PACKAGES = ['systemd', 'systemd-sysv', 'dbus', 'fuse3', 'libisal2', 'libzstd1', 'libssl3', 'libstdc++6', 'mount'];
+const PACKAGES = ['systemd', 'systemd-sysv', 'dbus', 'fuse3', 'libisal2', 'libzstd1', 'libstdc++6', 'mount'];
 const PROGRAMS = ['debootstrap', 'systemd-nspawn', 'nsenter', 'unshare'];
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** The control-group hierarchies that nspawn may use, in the hybrid or the unified layout. */
 const HIERARCHIES = ['/sys/fs/cgroup/systemd', '/sys/fs/cgroup/unified', '/sys/fs/cgroup'];
 const GROUP = `ostraka-test-${process.pid}`;
-const BOOT_LIMIT_MS = 90_000;
+const BOOT_LIMIT_MS = 300_000;
 
 async function isFile(path: string): Promise<boolean> {
   return access(path).then(
@@ -42,7 +42,7 @@ async function isFile(path: string): Promise<boolean> {
 }
 
 /** Returns why no container can be booted on this host, or undefined if one can. */
-export async function cannotBoot(): Promise<string | undefined> {
+export async function cannotBoot(options: TreeOptions = {}): Promise<string | undefined> {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return 'booting a container needs root on Linux';
   if (!(await isFile('/dev/fuse'))) return 'there is no /dev/fuse';
   for (const program of PROGRAMS) {
@@ -52,7 +52,7 @@ export async function cannotBoot(): Promise<string | undefined> {
   }
   let tree: string;
   try {
-    tree = await debianTree();
+    tree = await debianTree(options);
   } catch (error) {
     return `debootstrap did not work: ${error instanceof Error ? error.message.slice(-600) : String(error)}`;
   }
@@ -89,21 +89,25 @@ export interface TreeOptions {
   readonly release?: 'bookworm' | 'trixie';
   /** Leaves out systemd and the program's libraries. */
   readonly bare?: boolean;
+  /** Further packages to install. */
+  readonly packages?: readonly string[];
 }
 
 /** Returns the path of a Debian tree, and builds the tree if it is not cached. */
 export async function debianTree(options: TreeOptions = {}): Promise<string> {
-  const { bare = false, release = await codename() } = options;
+  const { bare = false, packages = [], release = await codename() } = options;
   const { OSTRAKA_TEST_CACHE: own, XDG_CACHE_HOME: xdg } = process.env;
   const cache = own ?? (xdg !== undefined && isAbsolute(xdg) ? xdg : '/var/cache');
-  const tree = join(cache, 'ostraka-test', `${release}-${bare ? 'bare' : TREE_VERSION}`);
+  const name = [release, bare ? 'bare' : TREE_VERSION, ...packages].join('-');
+  const tree = join(cache, 'ostraka-test', name);
   if (await isFile(tree)) return tree;
   await mkdir(join(cache, 'ostraka-test'), { recursive: true });
   const partial = `${tree}.${randomUUID()}.partial`;
   try {
     const mirror = process.env.OSTRAKA_TEST_MIRROR ?? 'http://deb.debian.org/debian';
-    const include = bare ? [] : [`--include=${PACKAGES.join(',')}`];
-    await run('debootstrap', ['--variant=minbase', ...include, release, partial, mirror], { limitMs: 900_000 });
+    const included = bare ? packages : [...PACKAGES, ...packages];
+    const include = included.length === 0 ? [] : [`--include=${included.join(',')}`];
+    await run('debootstrap', ['--variant=minbase', ...include, release, partial, mirror], { limitMs: 1_800_000 });
     await rm(join(partial, 'var/cache/apt/archives'), { recursive: true, force: true });
     await rename(partial, tree);
   } catch (error) {
@@ -149,6 +153,12 @@ export class Container {
   /** Returns the host path of a file in the container. */
   file(path: string): string {
     return join(this.#root, path);
+  }
+
+  /** Works like `file`, but also leads into the file systems that the running container has mounted. */
+  mountedFile(path: string): string {
+    if (this.#leader === undefined) throw new Error('the machine is not up');
+    return join(`/proc/${this.#leader}/root`, path);
   }
 
   async write(path: string, text: string): Promise<void> {
@@ -233,7 +243,7 @@ export class Container {
     // At the end of a shutdown systemd briefly stops all processes, and nsenter stays stopped once its program was.
     for (const each of this.#started) each.kill('SIGKILL');
     await this.run(['systemctl', 'poweroff'], { mayFail: true });
-    await until('the machine is off', async () => child?.exitCode !== null, 120_000);
+    await until('the machine is off', async () => child?.exitCode !== null, BOOT_LIMIT_MS);
     this.#nspawn = undefined;
     this.#leader = undefined;
   }
