@@ -1,6 +1,7 @@
 /** Decides whom an outgoing TLS connection trusts. A private authority replaces all others. */
+import { X509Certificate } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
-import { isIP } from 'node:net';
+import { isIP, isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { ignoreFailure } from '../errors.js';
@@ -71,11 +72,25 @@ export interface Identity {
   readonly checkServerIdentity: (name: string, certificate: PeerCertificate) => Error | undefined;
 }
 
+/**
+ * In Debian 13's Node 20, and in some releases of Node 22 to 26, `checkServerIdentity` matches no IPv6 address
+ * (nodejs/node#64144). OpenSSL compares it here, and a mismatch gives the error that Node would.
+ */
+function checkIPv6(host: string, certificate: PeerCertificate): Error | undefined {
+  // A certificate cannot name the zone of a link-local address.
+  const address = host.replace(/%.*/, '');
+  if (new X509Certificate(certificate.raw).checkIP(address) !== undefined) return undefined;
+  const reason = `IP: ${address} is not in the cert's list: ${certificate.subjectaltname ?? ''}`;
+  const error = new Error(`Hostname/IP does not match certificate's altnames: ${reason}`);
+  return Object.assign(error, { code: 'ERR_TLS_CERT_ALTNAME_INVALID' });
+}
+
 /** Returns the options that check a certificate against this name or address, whichever name a library passes on. */
 export function identityOf(hostname: string): Identity {
   const host = withoutBrackets(hostname);
+  const check = isIPv6(host) ? checkIPv6 : checkServerIdentity;
   return {
     servername: isIP(host) === 0 ? host : '',
-    checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+    checkServerIdentity: (_, certificate) => check(host, certificate),
   };
 }

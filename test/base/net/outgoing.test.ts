@@ -7,7 +7,7 @@ import { createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { AdminClient } from '../../../src/admin/http/client.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { HttpClient, readBody } from '../../../src/base/net/http.js';
@@ -26,9 +26,10 @@ import { WebhookSender } from '../../../src/copies/targets/webhook.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { PROVIDER } from '../../frontend/s3/sso/provider-row.js';
 import { natsServer } from '../../copies/targets/rig.js';
-import { asProxy, certificate, HOST, isolate, listen, LOGIN } from './rig.js';
+import { asProxy, breakIPv6Check, certificate, HOST, isolate, lacksIPv6, listen, LOGIN } from './rig.js';
 
 isolate();
+breakIPv6Check();
 const { env } = process;
 const folder = t.testdir({
   config: '[profile role]\nrole_arn = arn:aws:iam::000000000000:role/r\nsource_profile = own\n',
@@ -113,6 +114,18 @@ for (const [name, ask] of Object.entries(CLIENTS)) {
     env.HTTPS_PROXY = `socks5://${LOGIN}@127.0.0.1:${plainPort}`;
     await t.rejects(ask(`https://${HOST}:${systemPort}`), /HTTPS_PROXY is not the URL of an HTTP proxy$/);
   });
+
+  t.test(`${name}, at an IPv6 address`, { skip: lacksIPv6 }, async (t) => {
+    const port = await listen(t, createSecureServer(system, serve), '::1');
+    const strangerPort = await listen(t, createSecureServer(hashed, serve), '::1');
+    const proxyPort = await listen(t, asProxy(createSecureServer(system)), '::1');
+    served = 0;
+    await ask(`https://[::1]:${port}`);
+    t.ok(served);
+    await t.rejects(ask(`https://[::1]:${strangerPort}`), /does not match/);
+    env.HTTPS_PROXY = `https://${LOGIN}@[::1]:${proxyPort}`;
+    await t.resolves(ask(`https://${HOST}:${systemPort}`));
+  });
 }
 
 const get = async (url: string): Promise<string> => String(await readBody(await new HttpClient(new URL(url)).send({})));
@@ -140,14 +153,16 @@ t.test('a certificate must name the address', async (t) => {
   const port = await listen(t, createSecureServer(hashed, serve));
   await t.rejects(get(`https://127.0.0.1:${port}`), /does not match/);
   const certificate = new X509Certificate(hashed.cert).toLegacyObject();
-  t.equal(identityOf('[2001:db8::1]').checkServerIdentity('', certificate), undefined);
+  for (const host of ['[2001:db8::1]', '2001:DB8:0:0:0:0:0:1', '2001:db8::0.0.0.1', '2001:db8::1%eth0']) {
+    t.equal(identityOf(host).checkServerIdentity('', certificate), undefined, host);
+  }
   t.ok(identityOf('[2001:db8::2]').checkServerIdentity('localhost', certificate));
 });
 
-t.test('NATS', async (t) => {
+async function reachNats(t: Test, host: string): Promise<void> {
   const server = spawn(natsServer, [
     '-a',
-    '127.0.0.1',
+    host,
     '-p',
     '-1',
     '--tls',
@@ -167,7 +182,10 @@ t.test('NATS', async (t) => {
   };
   await t.resolves(Promise.all([ask('tls'), ask('nats'), ask('tls', system.cert)]));
   await t.rejects(ask('tls', own.cert), /self.signed/);
-});
+}
+
+t.test('NATS', (t) => reachNats(t, '127.0.0.1'));
+t.test('NATS, at an IPv6 address', { skip: lacksIPv6 }, (t) => reachNats(t, '::1'));
 
 t.test('a migration renews temporary keys once, and keeps them while that fails', async (t) => {
   const from = `https://${HOST}:${systemPort}`;

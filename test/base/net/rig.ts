@@ -4,9 +4,12 @@ import dns from 'node:dns';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { request, type Server } from 'node:http';
-import { connect, type AddressInfo } from 'node:net';
+import { syncBuiltinESMExports } from 'node:module';
+import { connect, isIP, isIPv6, type AddressInfo } from 'node:net';
+import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
+import tls from 'node:tls';
 import { promisify } from 'node:util';
 import type { Test } from 'tap';
 
@@ -21,14 +24,24 @@ export function isolate(): void {
   process.env.AWS_EC2_METADATA_DISABLED = 'true';
   const real = dns.lookup;
   const lookup = (host: string, ...rest: ((error: Error) => void)[]): unknown =>
-    host === '127.0.0.1'
+    isIP(host) !== 0
       ? Reflect.apply(real, dns, [host, ...rest])
       : setImmediate(() => rest.at(-1)?.(new Error('no such name')));
   Object.assign(dns, { lookup });
 }
 
+const hasIPv6 = networkInterfaces().lo?.some(({ address }) => address === '::1') === true;
+export const lacksIPv6 = !hasIPv6 && 'the kernel has no IPv6 on the loopback interface';
+
+/** Gives this Node the fault of Debian 13's, which takes an IPv6 address for an empty name (nodejs/node#64144). */
+export function breakIPv6Check(): void {
+  const real = tls.checkServerIdentity;
+  tls.checkServerIdentity = (host, certificate) => real(isIPv6(host) ? '' : host, certificate);
+  syncBuiltinESMExports();
+}
+
 /** Returns a certificate that is its own authority. */
-export async function certificate(folder: string, name: string, names = `DNS:${HOST},IP:127.0.0.1`) {
+export async function certificate(folder: string, name: string, names = `DNS:${HOST},IP:127.0.0.1,IP:::1`) {
   const file = join(folder, name);
   const keyFile = join(folder, `${name}.key`);
   const words = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name} -addext subjectAltName=${names}`;
@@ -36,8 +49,8 @@ export async function certificate(folder: string, name: string, names = `DNS:${H
   return { file, keyFile, cert: await readFile(file, 'utf8'), key: await readFile(keyFile, 'utf8') };
 }
 
-export async function listen(t: Test, server: Server): Promise<number> {
-  await once(server.listen(0, '127.0.0.1'), 'listening');
+export async function listen(t: Test, server: Server, host = '127.0.0.1'): Promise<number> {
+  await once(server.listen(0, host), 'listening');
   t.teardown(() => server.close().closeAllConnections());
   return (server.address() as AddressInfo).port;
 }

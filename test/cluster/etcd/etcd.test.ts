@@ -10,6 +10,7 @@ import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
 import { ETCD_REREAD_MS } from '../../../src/cluster/limits.js';
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
+import { breakIPv6Check, lacksIPv6 } from '../../base/net/rig.js';
 import { MemoryStores } from '../../data/disk/object/memory-store.js';
 import { longOnly } from '../../support/tier.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
@@ -104,6 +105,13 @@ t.test('TLS, client certificates and expiring tokens', { skip: skip || longOnly 
       Object.keys(wrong).join(),
     );
   }
+});
+
+t.test('TLS to an IPv6 address', { skip: skip || lacksIPv6 }, async (t) => {
+  breakIPv6Check();
+  const etcd = await TestEtcd.start(t, { tls: true, members: [{ host: '[::1]' }] });
+  const kv = await etcd.connect('c');
+  t.match(await kv.transact([], [{ put: 'a/1', value }]), { succeeded: true });
 });
 
 t.test('reads work while etcd is over its quota', { skip }, async (t) => {

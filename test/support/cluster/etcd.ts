@@ -7,6 +7,7 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { EtcdSettings } from '../../../src/pool/config/etcd-settings.js';
+import { withoutBrackets } from '../../../src/base/net/proxies.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { leaveNothing } from '../janitor.js';
@@ -140,7 +141,9 @@ export class TestEtcd {
     t.teardown(() => etcd.stop());
     const { members = 1 } = options;
     const places = typeof members === 'number' ? Array.from({ length: members }, (): MemberPlace => ({})) : members;
-    if (options.tls === true) await etcd.#makeCertificates(places.map(({ host = '127.0.0.1' }) => host));
+    if (options.tls === true) {
+      await etcd.#makeCertificates(places.map(({ host = '127.0.0.1' }) => withoutBrackets(host)));
+    }
     const ports = await freePorts(2 * places.length);
     for (const [
       index,
