@@ -11,6 +11,7 @@ import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/er
 import { fuseUnmount } from '../../base/native/native-fuse.js';
 import type { Outdated } from '../../engine/namespace/api/object-change-feed.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
+import { appArmorHint } from '../fuse/apparmor.js';
 import { mountsAt, placeOf, type MountEntry } from '../fuse/mount-table.js';
 import { removeMount, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
 import { mayMount, MOUNT_SUBTYPE } from '../fuse/stale-mount.js';
@@ -238,9 +239,13 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
     library.fuse_native_mount(mountpoint, text, thread, memory, allocate, handlers, implemented);
   } catch (thrown) {
     crashOnBug(thrown);
+    const confined = mayMount() ? undefined : await appArmorHint(mountpoint);
     throw new OperatingError('EIO', 'libfuse could not mount; its preceding message gives the reason', {
       path: mountpoint,
-      hint: 'Is the fuse module loaded (modprobe fuse), and is fusermount installed (Debian: fuse3)?',
+      hint:
+        confined === undefined
+          ? 'Is the fuse module loaded (modprobe fuse), and is fusermount installed (Debian: fuse3)?'
+          : `If that is "Permission denied", ${confined}`,
       cause: thrown,
     });
   }

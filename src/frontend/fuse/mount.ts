@@ -12,7 +12,7 @@ import { writeFile } from 'node:fs/promises';
 import { Deferred } from '../../base/async/waiting.js';
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
-import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
 import type { CachedContent } from '../../engine/namespace/files/takeover.js';
@@ -29,6 +29,7 @@ import {
   FUSE_TICK_MICROSECONDS,
   FUSE_VALIDITY_SECONDS,
 } from '../limits.js';
+import { appArmorHint } from './apparmor.js';
 import { ControlDirectory, isControlInode, type ControlFile } from './session/control-directory.js';
 import { ControlNamespace } from './session/control-namespace.js';
 import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune, encodeResend } from './wire/encode.js';
@@ -507,7 +508,12 @@ export async function mountFuse(options: MountOptions): Promise<FuseMount> {
       byHelper,
     },
     mayMount() ? AS_ROOT_HINT : WITHOUT_ROOT_HINT,
-  );
+  ).catch(async (thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    const hint = byHelper && code === 'EACCES' ? await appArmorHint(mountpoint) : undefined;
+    if (hint === undefined) throw thrown;
+    throw new OperatingError(code, message, { path: mountpoint, hint, cause: thrown });
+  });
   const entry = (await mountsAt(mountpoint)).at(-1);
   const mount = new FuseMount(mountpoint, entry, fd, options);
   try {
