@@ -27,7 +27,7 @@ const HOST_NAME = /^(?=.{1,253}$)[a-z\d]([a-z\d-]*[a-z\d])?(\.[a-z\d]([a-z\d-]*[
 const REGION = /^[\w-]{1,64}$/;
 
 /** The last label of a name is never a number, so a mistyped address is not taken for a name. */
-const isHostName = (text: string): boolean => HOST_NAME.test(text) && !/(^|\.)\d+$/.test(text);
+export const isHostName = (text: string): boolean => HOST_NAME.test(text) && !/(^|\.)\d+$/.test(text);
 const isHost = (text: string): boolean => isIP(text) !== 0 || isHostName(text);
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
 const network = v.pipe(

@@ -41,6 +41,7 @@ const NEW_RECEIVER = {
   user: '',
   password: '',
   from: '',
+  helo: '',
 };
 
 function requestOf({ kind, level, security, ...form }: typeof NEW_RECEIVER): ControlRequest<'alert-add'> {
@@ -52,9 +53,10 @@ function requestOf({ kind, level, security, ...form }: typeof NEW_RECEIVER): Con
     password: form.password || undefined,
     from: form.from.trim() || undefined,
   };
+  const helo = form.helo.trim() || undefined;
   const smtp =
     kind === 'smtp'
-      ? { host: form.host.trim(), port: Number(form.port || PORTS[security]), security, ...account }
+      ? { host: form.host.trim(), port: Number(form.port || PORTS[security]), security, helo, ...account }
       : undefined;
   return { verb: 'alert-add', type: 'mail', target: form.address.trim(), level, smtp };
 }
@@ -97,6 +99,7 @@ export function AddDialog({
           <TextField label="Sender, if it is not the user" {...field('from')} />
           <TextField label="User" {...field('user')} />
           <TextField label="Password" type="password" autocomplete="new-password" {...field('password')} />
+          <TextField label="HELO name, if one is required" mono placeholder="nas.example.org" {...field('helo')} />
         </div>
       )}
     </FormDialog>

@@ -12,7 +12,7 @@ import { isLoopbackHost } from '../../../base/net/proxies.js';
 import { printable } from '../../../base/printable.js';
 import { replacePrivateFile, type Folders } from '../../../pool/config/folders.js';
 import { withConfigLock } from '../../../pool/config/pool-definition.js';
-import { formatListen, s3SettingsSchema } from '../../../pool/config/s3-settings.js';
+import { formatListen, isHostName, s3SettingsSchema } from '../../../pool/config/s3-settings.js';
 import { SEVERITIES, type ReceiverReport } from '../api/event-report.js';
 import { RECEIVERS_MAX, SMTP_SECRET_CHARACTERS_MAX, TARGET_CHARACTERS_MAX } from './limits.js';
 
@@ -27,6 +27,10 @@ const smtpSchema = v.object({
   user: v.optional(v.string()),
   password: v.optional(v.string()),
   from: about('The default is the user if that is an address, and otherwise the recipient.', v.optional(v.string())),
+  helo: about(
+    "The name in the greeting. The default is the machine's full name or its address.",
+    v.optional(v.string()),
+  ),
 });
 export type SmtpServer = v.InferOutput<typeof smtpSchema>;
 
@@ -83,7 +87,7 @@ function isWebUrl(text: string): boolean {
 
 export const isOwnMachine = (host: string): boolean => isLoopbackHost(host.includes(':') ? `[${host}]` : host);
 
-function smtpFault({ host, security, user, password, from }: SmtpServer): string | undefined {
+function smtpFault({ host, security, user, password, from, helo }: SmtpServer): string | undefined {
   if ((user === undefined) !== (password === undefined)) return 'an SMTP account needs both a user and a password';
   if (
     [user, password].some(
@@ -94,6 +98,9 @@ function smtpFault({ host, security, user, password, from }: SmtpServer): string
   }
   if (password !== undefined && security === 'none' && !isOwnMachine(host)) {
     return 'a password is not sent to another machine without TLS';
+  }
+  if (helo !== undefined && !isHostName(helo.toLowerCase())) {
+    return 'the name for the SMTP greeting is not a host name, such as nas.example.org';
   }
   return from === undefined || ADDRESS.test(from) ? undefined : 'the sender is not one mail address';
 }

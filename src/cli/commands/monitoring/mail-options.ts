@@ -14,6 +14,7 @@ export const MAIL = {
     about: 'by default tls on port 465, none on this machine, and otherwise starttls',
     choices: SMTP_SECURITIES,
   },
+  '--smtp-helo <NAME>': "the name in the greeting; by default this machine's full name, or else its address",
   '--mail-from <ADDRESS>': 'the sender, with --smtp; by default the user, or else the recipient',
 } as const;
 
@@ -50,9 +51,9 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
 
 /** @throws OperatingError EINVAL */
 export async function smtpOf(context: KeyContext, given: Given<typeof MAIL>): Promise<SmtpServer | undefined> {
-  const { smtp, smtpPasswordFile: file, smtpSecurity, mailFrom: from } = given;
+  const { smtp, smtpPasswordFile: file, smtpSecurity, smtpHelo: helo, mailFrom: from } = given;
   if (smtp === undefined) {
-    if ((file ?? smtpSecurity ?? from) !== undefined) refuse('EINVAL', 'this option needs --smtp');
+    if ((file ?? smtpSecurity ?? helo ?? from) !== undefined) refuse('EINVAL', 'this option needs --smtp');
     return undefined;
   }
   const server = parseSmtpServer(smtp, smtpSecurity);
@@ -60,6 +61,7 @@ export async function smtpOf(context: KeyContext, given: Given<typeof MAIL>): Pr
   return {
     ...server,
     from,
+    helo,
     password: hasAccount ? await readPassword(context, file, '--smtp-password-file', 'once') : undefined,
   };
 }

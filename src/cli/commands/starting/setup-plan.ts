@@ -124,7 +124,7 @@ function snapshotStep({ name, snapshots }: Answers): Step {
 }
 
 async function alertStep(context: Context, answers: Answers): Promise<Step> {
-  const { name, mail, smtp, smtpPasswordFile, smtpSecurity, mailFrom, webhook, webhookFile } = answers;
+  const { name, mail, smtp, smtpPasswordFile, smtpSecurity, smtpHelo, mailFrom, webhook, webhookFile } = answers;
   const url = webhookFile === undefined ? webhook : await readPassword(context, webhookFile, '--webhook-file', 'once');
   // The earlier receiver is removed first, so this must not fail later.
   if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile))) {
@@ -138,6 +138,7 @@ async function alertStep(context: Context, answers: Answers): Promise<Step> {
     ...option('--smtp', smtp),
     ...option('--smtp-password-file', smtpPasswordFile),
     ...option('--smtp-security', smtpSecurity),
+    ...option('--smtp-helo', smtpHelo),
   ];
 
   const added: Command[] = [];

@@ -17,7 +17,7 @@ class Handler:
         return '250 OK'
     async def handle_DATA(self, server, session, envelope):
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
-        print(json.dumps({'from': envelope.mail_from, 'to': envelope.rcpt_tos, 'subject': mail['subject'], 'text': mail.get_content()}), flush=True)
+        print(json.dumps({'helo': session.host_name, 'from': envelope.mail_from, 'to': envelope.rcpt_tos, 'subject': mail['subject'], 'text': mail.get_content()}), flush=True)
         return '250 OK'
 def check(server, session, envelope, mechanism, data):
     return AuthResult(success=[data.login.decode(), data.password.decode()] == how['account'], handled=False)
@@ -27,7 +27,7 @@ async def main():
     starts = how.get('security') == 'starttls'
     serve = lambda: SMTP(Handler(), hostname='localhost', tls_context=tls if starts else None, require_starttls=starts,
                          authenticator=check, auth_required='account' in how, auth_require_tls=False)
-    server = await asyncio.get_running_loop().create_server(serve, '127.0.0.1', 0, ssl=tls if how.get('security') == 'tls' else None)
+    server = await asyncio.get_running_loop().create_server(serve, how['host'], how['port'], ssl=tls if how.get('security') == 'tls' else None)
     print(server.sockets[0].getsockname()[1], flush=True)
     await asyncio.to_thread(sys.stdin.read)
 asyncio.run(main())
@@ -35,10 +35,12 @@ asyncio.run(main())
 
 export interface MailServer {
   readonly port: number;
-  readonly mails: { from: string; to: string[]; subject: string; text: string }[];
+  readonly mails: { helo: string; from: string; to: string[]; subject: string; text: string }[];
 }
 
 interface MailOptions {
+  readonly host?: string;
+  readonly port?: number;
   readonly security?: 'tls' | 'starttls';
   readonly file?: string;
   readonly keyFile?: string;
@@ -53,15 +55,15 @@ export async function lacksMailServer(): Promise<string | false> {
 /** The server ends with its standard input, and so with this process. */
 export async function startMailServer(
   t: Teardown,
-  { security, file, keyFile, account }: MailOptions = {},
+  { host = '127.0.0.1', port = 0, security, file, keyFile, account }: MailOptions = {},
 ): Promise<MailServer> {
-  const child = spawn(PYTHON, ['-c', PROGRAM, JSON.stringify({ security, file, keyFile, account })], {
+  const child = spawn(PYTHON, ['-c', PROGRAM, JSON.stringify({ host, port, security, file, keyFile, account })], {
     stdio: ['pipe', 'pipe', 'ignore'],
   });
   t.teardown(() => void child.kill('SIGKILL'));
   const lines = createInterface({ input: child.stdout });
-  const [port] = (await once(lines, 'line')) as string[];
-  const server: MailServer = { port: Number(port), mails: [] };
+  const [boundPort] = (await once(lines, 'line')) as string[];
+  const server: MailServer = { port: Number(boundPort), mails: [] };
   lines.on('line', (line) => server.mails.push(JSON.parse(line) as MailServer['mails'][number]));
   return server;
 }
