@@ -149,6 +149,10 @@ export interface Operations {
           model: string | null;
           serial: string | null;
           smart: "passed" | "failing" | null;
+          /** Why the last attempt to read the device gave no verdict. */
+          smart_error?: string;
+          /** The device type that smartctl was given for that attempt. */
+          smart_type?: string;
           readings?: {
             /** Sectors that could not be read, and wait to be rewritten. */
             pending_sectors: number | null;
@@ -1163,6 +1167,8 @@ export interface Operations {
         password?: string;
         /** The default is the user if that is an address, and otherwise the recipient. */
         from?: string;
+        /** The name in the greeting. The default is the machine's full name or its address. */
+        helo?: string;
       };
     };
     answer: {
@@ -1426,6 +1432,8 @@ export interface Operations {
         password?: string;
         /** The default is the user if that is an address, and otherwise the recipient. */
         from?: string;
+        /** The name in the greeting. The default is the machine's full name or its address. */
+        helo?: string;
       };
     };
     answer: {
@@ -1663,6 +1671,50 @@ export interface Operations {
         path: string;
         cleared_errors: number;
       }>;
+    };
+  };
+  /** Set the device type with which smartctl reads a disk, and read the disk's SMART state. */
+  'disk-smart-type': {
+    request: {
+      /** The disk's number, its path or a prefix of its id. */
+      disk: string;
+      /** `auto`, or smartctl's type of a USB bridge, such as `sat`. */
+      type: string;
+    };
+    answer: {
+      disk: {
+        number: number;
+        id: string;
+        role: "data" | "witness";
+        /** Whether the disk is a voter. */
+        voter: boolean;
+        path: string;
+      };
+      type: string;
+      hardware: {
+        /** Such as /dev/sda. */
+        device: string;
+        model: string | null;
+        serial: string | null;
+        smart: "passed" | "failing" | null;
+        /** Why the last attempt to read the device gave no verdict. */
+        smart_error?: string;
+        /** The device type that smartctl was given for that attempt. */
+        smart_type?: string;
+        readings?: {
+          /** Sectors that could not be read, and wait to be rewritten. */
+          pending_sectors: number | null;
+          reallocated_sectors: number | null;
+          uncorrectable_sectors: number | null;
+          /** Errors that the device could not correct, in its whole life. */
+          media_errors: number | null;
+          /** The used share of an SSD's rated endurance. It may exceed 100. */
+          wear_percent: number | null;
+          temperature_celsius: number | null;
+          /** The temperature that causes an alert. */
+          temperature_limit_celsius: number | null;
+        };
+      } | null;
     };
   };
   /** Move the voters to a group of disks. */

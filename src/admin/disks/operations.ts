@@ -16,6 +16,8 @@ import type { Pool } from '../../pool/pool.js';
 import type { Host } from '../api/host.js';
 import { probeDisksNow, memberNamed, membersOf } from '../api/members.js';
 import { operation, type Parsed } from '../api/operation.js';
+import { diskHardwareSchema } from '../monitoring/api/status-report.js';
+import { parseSmartType } from '../monitoring/events/smart-types.js';
 import { diskFields, outageAnswerSchema, changeOutage } from './outages.js';
 import { previewNewDisk } from './preview.js';
 import { refuseBareDirectories } from './bare-directories.js';
@@ -175,6 +177,28 @@ export const diskOperations = [
       }));
       await pool.diskErrors.clear(chosen);
       return { disks };
+    },
+  }),
+  operation({
+    name: 'disk-smart-type',
+    summary: "Set the device type with which smartctl reads a disk, and read the disk's SMART state",
+    route: 'one',
+    access: 'named',
+    changes: true,
+    request: { disk, type: about("`auto`, or smartctl's type of a USB bridge, such as `sat`.", text) },
+    answer: v.object({ disk: v.object(diskFields), type: text, hardware: v.nullable(diskHardwareSchema) }),
+    audit: { fields: ['disk', 'type'] },
+    async run({ pool, events }, request) {
+      const type = parseSmartType(request.type);
+      membersOf(pool, 'the device type cannot be set');
+      const member = memberNamed(pool, request.disk);
+      if (isStoreAddress(member.directory)) {
+        throw new OperatingError('EINVAL', `disk ${member.number} is a store, and has no device`, {
+          hint: 'In a cluster, run the command on the host of the device, for its pool NAME-store.',
+        });
+      }
+      const hardware = await events.setSmartType(member, type);
+      return { disk: namesOf(pool, member), type: type ?? 'auto', hardware };
     },
   }),
   operation({

@@ -31,6 +31,9 @@ const FOLDERS = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
 /** An ordinary user's PATH lacks the directories of sendmail and smartctl. */
 const SYSTEM_PATH = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin'];
 
+/** The exit status if the program does not exist. */
+export const NOT_FOUND_STATUS = 127;
+
 export interface HelperOptions {
   readonly input?: string;
   readonly environment?: Readonly<Record<string, string>>;
@@ -39,7 +42,7 @@ export interface HelperOptions {
 }
 
 export interface HelperEnd {
-  /** The exit status, or the name of the signal. It is 127 if the program does not exist. */
+  /** The exit status, or the name of the signal. */
   readonly status: number | string;
   readonly output: string;
   /** The end of the error output, on one line. */

@@ -47,6 +47,8 @@ export function DetailsDialog({
           ['Model', disk.hardware?.model],
           ['Serial number', disk.hardware?.serial],
           ['SMART', <Smart disk={disk} />],
+          ['SMART error', disk.hardware?.smart_error],
+          ['SMART device type', disk.hardware?.smart_type],
           ...SMART_MEASURES.map(({ label, field }): [string, string | undefined] => [
             label,
             disk.hardware?.readings?.[field]?.toString(),

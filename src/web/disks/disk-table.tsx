@@ -155,7 +155,7 @@ export function DiskTable({
   readonly disks: readonly DiskReport[];
   readonly open: OpenDialog | undefined;
 }) {
-  const hasSmart = disks.some(({ hardware }) => smartState(hardware) !== null);
+  const hasSmart = disks.some(({ hardware }) => smartState(hardware) !== null || hardware?.smart_error !== undefined);
   const hasDevices = disks.some(({ hardware }) => typeof hardware?.device === 'string');
   const columns = COLUMNS.filter(
     ({ header }) => (header !== 'SMART' || hasSmart) && (header !== 'Device' || hasDevices),

@@ -108,6 +108,7 @@ t.test('* does not reach what names a path or a command, or controls access to t
     'disk-add',
     'disk-preview',
     'disk-replace',
+    'disk-smart-type',
     'lost-put-back',
     'encryption-slots',
     'encryption-change',

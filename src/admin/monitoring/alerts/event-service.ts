@@ -7,11 +7,12 @@ import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
+import type { Member } from '../../../data/disk/identity/membership.js';
 import type { Folders, PoolIdentity } from '../../../pool/config/folders.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { AlertTest, DeliveryReport, EventReport, ReceiverReport } from '../api/event-report.js';
 import { smartFindings } from '../api/smart-text.js';
-import type { StatusReport } from '../api/status-report.js';
+import type { DiskHardware, StatusReport } from '../api/status-report.js';
 import { clusterConditions, smartWarnings, type ClusterOutages } from '../events/conditions.js';
 import {
   addEvent,
@@ -22,9 +23,10 @@ import {
   type EventState,
 } from '../events/event-store.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
-import { withHardware } from '../events/hardware.js';
+import { hardwareOf, withHardware } from '../events/hardware.js';
 import { skipEarlierJobs } from '../events/job-events.js';
 import { STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
+import { readSmartTypes, storeSmartType } from '../events/smart-types.js';
 import { DAEMON_TROUBLE, EventTracker, type DamageCounts } from '../events/tracker.js';
 import { deliveryReport, Dispatcher, failureNotes, recordTest } from './dispatcher.js';
 import { STOP_GRACE_MS } from './limits.js';
@@ -91,6 +93,10 @@ export class EventService {
   /** The report of a crash may hold the lock for a while. `#watch` then tries again. */
   async #open(): Promise<void> {
     const { folders, definition, pool, log } = this.#options;
+    const types = await readSmartTypes(pool.index).catch((thrown: unknown) => {
+      log('warn', `the device types for SMART cannot be read: ${asOperatingError(thrown).message}`);
+      return new Map<string, string>();
+    });
     const store = await EventStore.open(folders, definition, log);
     if (store === undefined) return;
     const { state } = store;
@@ -106,6 +112,7 @@ export class EventService {
       state,
       diskSet: pool.diskSet,
       asksSmart: this.#lasting,
+      types,
       signal: this.#stopping.signal,
     });
     const dispatcher = new Dispatcher({
@@ -185,6 +192,19 @@ export class EventService {
       ...(store.failure === undefined ? [] : [`The event history cannot be saved: ${store.failure.message}.`]),
     ];
     return { ...status, disks, messages: [...status.messages, ...notes] };
+  }
+
+  /** Stores a disk's device type, and resolves with what the device answers with it. @throws OperatingError */
+  async setSmartType({ id, number }: Member, type: string | undefined): Promise<DiskHardware | null> {
+    const { index, diskSet } = this.#options.pool;
+    const memberIds = diskSet.members().map(({ member }) => member.id);
+    const types = await storeSmartType(index, memberIds, id, type);
+    await this.#opening;
+    if (this.#parts === undefined) return null;
+    const { hardware, store } = this.#parts;
+    await hardware.useTypes(types, id);
+    await store.save();
+    return hardwareOf(store.state.hardware[id], diskSet.disk(number) !== undefined);
   }
 
   async #state(): Promise<EventState> {

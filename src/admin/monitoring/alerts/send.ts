@@ -9,7 +9,7 @@ import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { printable } from '../../../base/printable.js';
 import { formatMoment } from '../../../base/values/moment.js';
 import type { PoolIdentity } from '../../../pool/config/folders.js';
-import { runHelper, type HelperOptions } from '../../../pool/process/helper-program.js';
+import { NOT_FOUND_STATUS, runHelper, type HelperOptions } from '../../../pool/process/helper-program.js';
 import type { AlertTest, EventReport } from '../api/event-report.js';
 import { DELIVERY_TIMEOUT_MS } from './limits.js';
 import { shownTarget, type Receiver } from './receivers.js';
@@ -28,7 +28,6 @@ const NTFY_PRIORITIES = { info: 'default', warning: 'high', critical: 'urgent' }
 const NTFY_TAGS = { info: 'information_source', warning: 'warning', critical: 'rotating_light' } as const;
 /** Breaks a mail's text at spaces, and within a word only if that is very long. */
 const MAIL_LINE = /\S.{0,71}(?= |$)|\S{1,200}/gu;
-const NOT_FOUND_STATUS = 127;
 
 function alertOf({ name, poolId }: PoolIdentity, event: EventReport): Alert {
   const host = hostname().replace(/[^\w.-]/g, '') || 'localhost';

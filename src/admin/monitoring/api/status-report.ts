@@ -112,6 +112,8 @@ export const diskHardwareSchema = v.object({
   serial: v.nullable(text),
   /** The device's own verdict. Null if smartctl is not installed, or cannot read it. */
   smart: v.nullable(v.picklist(['passed', 'failing'])),
+  smart_error: about('Why the last attempt to read the device gave no verdict.', v.optional(v.string())),
+  smart_type: about('The device type that smartctl was given for that attempt.', v.optional(v.string())),
   readings: v.optional(smartReadingsSchema),
 });
 export type DiskHardware = Infer<typeof diskHardwareSchema>;

@@ -4,21 +4,29 @@
  * to the disk set.
  */
 import { systemClock } from '../../../base/async/clock.js';
+import { Mutex } from '../../../base/async/mutex.js';
 import { reportIfBug } from '../../../base/bugs.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import { physicalDevices } from '../../../pool/members/devices.js';
 import { probeDisk } from '../health/probe.js';
 import type { EventState } from './event-store.js';
-import { identifyDevice, remembering, withSmart } from './hardware.js';
+import { identifyDevice, remembering, SYSTEM_PATHS, unanswered, withSmart, type DevicePaths } from './hardware.js';
 import { SMART_INTERVAL_MS, PRESENCE_INTERVAL_MS } from './limits.js';
+import type { SmartTypes } from './smart-types.js';
 import { mediumFailure, presentDevices } from './vanished-devices.js';
 
 export interface HardwareWatchOptions {
   readonly state: EventState;
   readonly diskSet: DiskSet;
   readonly asksSmart: boolean;
+  readonly types: SmartTypes;
   readonly signal: AbortSignal;
+}
+
+interface PresentDisk {
+  readonly id: string;
+  readonly disk: Disk;
 }
 
 export class HardwareWatch {
@@ -27,16 +35,21 @@ export class HardwareWatch {
   readonly #dueMs = new WeakMap<Disk, number>();
   /** The devices below each disk that were present at the last look. */
   readonly #devices = new WeakMap<Disk, readonly string[]>();
+  readonly #paths: DevicePaths;
+  readonly #examining = new Mutex();
+  #types: SmartTypes;
   #presenceDueMs = 0;
   #busy = false;
 
-  constructor(options: HardwareWatchOptions) {
+  constructor(options: HardwareWatchOptions, paths = SYSTEM_PATHS) {
     this.#options = options;
+    this.#paths = paths;
+    this.#types = options.types;
   }
 
   /** Begins to examine the disks that are due, unless an examination is in progress. */
   refresh(): void {
-    const { state, diskSet } = this.#options;
+    const { state, diskSet, asksSmart } = this.#options;
     const members = diskSet.members();
     for (const id of Object.keys(state.hardware)) {
       if (!members.some(({ member }) => member.id === id)) Reflect.deleteProperty(state.hardware, id);
@@ -54,45 +67,59 @@ export class HardwareWatch {
     if (this.#busy || due.length === 0) return;
     this.#busy = true;
     for (const { disk } of due) this.#dueMs.set(disk, nowMs + SMART_INTERVAL_MS);
-    void this.#examine(due)
+    void this.#examining
+      .enqueue(() => this.#examine(due, asksSmart))
       .catch(reportIfBug)
       .finally(() => (this.#busy = false));
+  }
+
+  /** Uses these types from now on, and reads the disk whose type has changed, unless it is offline. */
+  async useTypes(types: SmartTypes, id: string): Promise<void> {
+    this.#types = types;
+    await this.#examining.enqueue(async () => {
+      const disk = this.#options.diskSet.members().find(({ member }) => member.id === id)?.disk;
+      if (disk !== undefined) await this.#examine([{ id, disk }], true);
+    });
   }
 
   async #checkPresence(): Promise<void> {
     const { diskSet, signal } = this.#options;
     for (const { member, disk } of diskSet.members()) {
       const before = disk && this.#devices.get(disk);
-      if (disk === undefined || before === undefined || (await presentDevices(before)).length === before.length) {
-        continue;
-      }
+      if (disk === undefined || before === undefined) continue;
+      const present = await presentDevices(before, this.#paths.sysfs);
+      if (present.length === before.length) continue;
       const failure = await mediumFailure(disk);
-      if (failure === undefined) this.#devices.set(disk, await presentDevices(before));
+      if (failure === undefined) this.#devices.set(disk, await presentDevices(before, this.#paths.sysfs));
       else if (!signal.aborted && diskSet.disk(member.number) === disk) diskSet.reportFailure(member.number, failure);
     }
   }
 
-  async #examine(disks: readonly { readonly id: string; readonly disk: Disk }[]): Promise<void> {
-    const { state, diskSet, asksSmart, signal } = this.#options;
-    const identified = await Promise.all(
-      disks.map(async ({ id, disk }) => {
-        const probe = await probeDisk(disk);
-        const fileSystem = probe.outcome === 'answered' ? probe.capacity.fileSystem : undefined;
-        const devices = await presentDevices(await physicalDevices(fileSystem ?? '', '/sys'));
-        this.#devices.set(disk, [...new Set([...(this.#devices.get(disk) ?? []), ...devices])]);
-        const found = fileSystem === undefined ? undefined : await identifyDevice(fileSystem);
-        return found === undefined
-          ? []
-          : [{ id, disk, known: (state.hardware[id] = remembering(found, state.hardware[id])) }];
-      }),
-    );
+  /** Resolves with whether the disk lies on one known device. */
+  async #identify({ id, disk }: PresentDisk): Promise<boolean> {
+    const { state } = this.#options;
+    const { sysfs } = this.#paths;
+    const probe = await probeDisk(disk);
+    const fileSystem = probe.outcome === 'answered' ? probe.capacity.fileSystem : undefined;
+    const devices = await presentDevices(await physicalDevices(fileSystem ?? '', sysfs), sysfs);
+    this.#devices.set(disk, [...new Set([...(this.#devices.get(disk) ?? []), ...devices])]);
+    const found = fileSystem === undefined ? undefined : await identifyDevice(fileSystem, this.#paths);
+    if (found !== undefined) state.hardware[id] = remembering(found, state.hardware[id]);
+    return found !== undefined;
+  }
+
+  async #examine(disks: readonly PresentDisk[], asksSmart: boolean): Promise<void> {
+    const { state, diskSet, signal } = this.#options;
+    const identified = await Promise.all(disks.map((each) => this.#identify(each)));
+    if (!asksSmart) return;
     // One smartctl runs at a time. The name of a device that has gone may belong to another one by then.
-    if (asksSmart) {
-      for (const { id, disk, known } of identified.flat()) {
-        if (!signal.aborted && diskSet.members().some((each) => each.disk === disk)) {
-          state.hardware[id] = await withSmart(known, signal);
-        }
-      }
+    for (const [at, { id, disk }] of disks.entries()) {
+      const known = state.hardware[id];
+      const isPresent = diskSet.members().some((each) => each.disk === disk);
+      if (known === undefined || !isPresent || signal.aborted) continue;
+      state.hardware[id] = identified[at]
+        ? await withSmart({ ...known, smart_type: this.#types.get(id) }, signal)
+        : unanswered(known, 'the device of the disk could not be determined');
     }
   }
 }

@@ -4,14 +4,15 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ignoreFailure, orElse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, orElse } from '../../../base/errors.js';
+import { printable } from '../../../base/printable.js';
 import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
-import type { DiskHardware, DiskReport } from '../api/status-report.js';
+import type { DiskHardware, DiskReport, SmartReadings } from '../api/status-report.js';
 import { physicalDevices } from '../../../pool/members/devices.js';
-import { runHelper } from '../../../pool/process/helper-program.js';
+import { NOT_FOUND_STATUS, runHelper } from '../../../pool/process/helper-program.js';
 import type { EventState } from './event-store.js';
 import { SMART_TIMEOUT_MS } from './limits.js';
-import { isAsleep, parseSmartctl, readingsOf } from './smartctl.js';
+import { complaintOf, isAsleep, parseSmartctl, readingsOf } from './smartctl.js';
 
 type Known = EventState['hardware'][string];
 
@@ -21,11 +22,13 @@ export interface DevicePaths {
   readonly udev: string;
 }
 
-const SYSTEM_PATHS: DevicePaths = { sysfs: '/sys', udev: '/run/udev/data' };
+export const SYSTEM_PATHS: DevicePaths = { sysfs: '/sys', udev: '/run/udev/data' };
 /** Virtual devices have no SMART. */
 const VIRTUAL = /^\/dev\/(loop|x?vd|z?ram|nbd|rbd|zd)/;
 /** The longest model or serial number that is kept. ATA and NVMe allow 40 characters. */
 const LABEL_CHARACTERS_MAX = 80;
+/** This is room for one sentence of smartctl and a hint. */
+const REASON_CHARACTERS_MAX = 200;
 /** The serial number follows the header of the SCSI page that holds it. */
 const VPD_HEADER_BYTES = 4;
 
@@ -65,52 +68,71 @@ export function remembering(found: Known, earlier: Known | undefined): Known {
   return earlier?.identity === found.identity ? { ...earlier, device: found.device } : found;
 }
 
-/**
- * Returns the description with the device's own answer. A sleeping device keeps its last state, except for the
- * temperature. If a device stops answering, what was bad stays and what was good becomes unknown (I15).
- */
-export async function withSmart(known: Known, signal: AbortSignal): Promise<Known> {
-  if (VIRTUAL.test(known.device)) return known;
-  // SCSI has its counters in the error log. NVMe does not need that log.
-  const logs = known.device.startsWith('/dev/nvme') ? [] : ['--log=error'];
-  const words = [
-    'smartctl',
-    '--json',
-    '--nocheck=standby',
-    '--info',
-    '--health',
-    '--attributes',
-    ...logs,
-    known.device,
-  ];
-  // The exit status is a set of flags, and is not zero for a failing disk.
-  const ended = await runHelper(words, { timeoutMs: SMART_TIMEOUT_MS, signal }).catch(ignoreFailure);
-  if (signal.aborted) return known;
-  const told = parseSmartctl(ended?.output ?? '');
-  const passed = told.smart_status?.passed;
-  const asleep = isAsleep(told);
-  const readings = { ...readingsOf(told) };
+/** Fills the gaps in new readings with the earlier bad ones, or with all of them. A temperature is never kept. */
+function completed(fresh: SmartReadings, earlier: SmartReadings | undefined, keep: 'bad' | 'all'): SmartReadings {
+  const readings = { ...fresh };
   for (const measure of SMART_MEASURES) {
-    if (measure.field !== 'temperature_celsius' && (asleep || isAlarming(measure, known.readings))) {
-      readings[measure.field] ??= known.readings?.[measure.field] ?? null;
+    if (measure.field !== 'temperature_celsius' && (keep === 'all' || isAlarming(measure, earlier))) {
+      readings[measure.field] ??= earlier?.[measure.field] ?? null;
     }
   }
-  const kept = asleep || known.smart === 'failing' ? known.smart : null;
-  const assessment = passed ? 'passed' : 'failing';
+  return readings;
+}
+
+/** Describes a device that could not be read. What was bad stays, and what was good becomes unknown (I15). */
+export function unanswered(known: Known, reason: string): Known {
+  if (VIRTUAL.test(known.device)) return known;
   return {
     ...known,
-    model: firstLabel(told.model_name, told.scsi_model_name, known.model),
-    serial: firstLabel(told.serial_number, known.serial),
-    smart: passed === undefined ? kept : assessment,
-    readings,
+    smart: known.smart === 'failing' ? known.smart : null,
+    smart_error: printable(reason.slice(0, REASON_CHARACTERS_MAX)),
+    readings: completed(readingsOf({}), known.readings, 'bad'),
   };
 }
 
+function smartctlCommand({ device, smart_type: type }: Known): string[] {
+  const words = ['smartctl', '--json', '--nocheck=standby', '--info', '--health', '--attributes'];
+  const isNvme = device.startsWith('/dev/nvme') || type?.startsWith('snt') === true;
+  // SCSI has its counters in the error log. NVMe does not need that log.
+  if (!isNvme) words.push('--log=error');
+  if (type !== undefined) words.push(`--device=${type}`);
+  return [...words, device];
+}
+
+/** Returns the description with the device's own answer. A device in standby keeps its last state. */
+export async function withSmart(known: Known, signal: AbortSignal): Promise<Known> {
+  if (VIRTUAL.test(known.device)) return known;
+  const command = smartctlCommand(known);
+  const ended = await runHelper(command, { timeoutMs: SMART_TIMEOUT_MS, signal }).catch(asOperatingError);
+  if (signal.aborted) return known;
+  if (ended instanceof OperatingError) return unanswered(known, `smartctl failed: ${ended.message}`);
+  if (ended.status === NOT_FOUND_STATUS && ended.output === '') return unanswered(known, 'smartctl is not installed');
+
+  // The exit status is a set of flags, and is not zero for a failing disk.
+  const told = parseSmartctl(ended.output);
+  const asleep = isAsleep(told);
+  const found = {
+    model: firstLabel(told.model_name, told.scsi_model_name, known.model),
+    serial: firstLabel(told.serial_number, known.serial),
+    readings: completed(readingsOf(told), known.readings, asleep ? 'all' : 'bad'),
+  };
+  const passed = told.smart_status?.passed;
+  if (passed !== undefined) return { ...known, ...found, smart: passed ? 'passed' : 'failing', smart_error: undefined };
+  if (asleep && known.smart !== null) return { ...known, ...found };
+  const reason =
+    complaintOf(told) ?? (ended.errors || `smartctl gave no verdict, and ended with status ${ended.status}`);
+  return { ...unanswered(known, reason), ...found };
+}
+
+export function hardwareOf(known: Known | undefined, isPresent: boolean): DiskHardware | null {
+  if (known === undefined) return null;
+  const current = isPresent ? known : unanswered(known, 'the disk is offline');
+  const { device, model, serial, smart, smart_error: error, smart_type: type, readings } = current;
+  return { device, model, serial, smart, smart_error: error, smart_type: type, readings };
+}
+
 export function withHardware(disk: DiskReport, known: Known | undefined): DiskReport {
-  if (known === undefined) return { ...disk, hardware: null };
-  const { device, model, serial, smart, readings } = known;
-  const current = readings && { readings: disk.present ? readings : { ...readings, temperature_celsius: null } };
-  return { ...disk, hardware: { device, model, serial, smart, ...current } };
+  return { ...disk, hardware: hardwareOf(known, disk.present) };
 }
 
 /** Names a device so that a person can find it, as in "/dev/sda (WDC WD40EFRX, serial number WD-1234)". */

@@ -43,9 +43,23 @@ export function parseSmartctl(json: string): Output {
   return parsed.success ? parsed.output : {};
 }
 
+const messagesOf = ({ smartctl }: Output): string[] => smartctl?.messages.map(({ string }) => string) ?? [];
+
+/** smartctl says this whenever CHECK POWER MODE fails. No device reports that mode. */
+const NO_ANSWER = /^Device is in SLEEP mode/;
+
 /** The exit status cannot tell this from a device that could not be opened. */
-export function isAsleep({ smartctl }: Output): boolean {
-  return smartctl?.messages.some(({ string }) => /^Device is in .* mode/.test(string)) === true;
+export function isAsleep(told: Output): boolean {
+  return messagesOf(told).some((message) => /^Device is in .* mode/.test(message) && !NO_ANSWER.test(message));
+}
+
+/** Explains an output that has no verdict, if smartctl gives a reason. */
+export function complaintOf(told: Output): string | undefined {
+  if (isAsleep(told)) return 'the device is in standby, and is not woken';
+  const message = messagesOf(told).find((each) => !each.endsWith('ignoring -n option'));
+  if (message === undefined) return undefined;
+  if (NO_ANSWER.test(message)) return 'the device did not answer the command CHECK POWER MODE';
+  return message.includes('USB bridge') ? `${message}; give its type with "ostraka disk smart-type"` : message;
 }
 
 /**

@@ -11,7 +11,7 @@ import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { resolvePlace } from '../../../data/disk/places.js';
 import { smartFindings, smartState } from '../../../admin/monitoring/api/smart-text.js';
-import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
+import type { DiskReport, StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { parseGroup } from '../../../pool/members/class-disks.js';
 import { findMember } from '../../../pool/members/membership-changer.js';
 import { PlannedOutages } from '../../../pool/members/planned-outages.js';
@@ -61,7 +61,7 @@ Space on the disk's file system:
             out
 
 A second table has each disk's model, serial number and SMART state, if the
-system knows them. An offline disk is shown as it was last seen.`,
+system knows them. An offline disk keeps its last device and its bad readings.`,
   }).action(async ({ context, output, pool }) => {
     const report = await statusOf(context, pool);
     output.result(report.disks);
@@ -236,6 +236,25 @@ as a loose cable. The command repairs nothing.`,
     }
     if (cleared.length === 0) output.line('There were no errors to clear.');
   }),
+  remoteCommand('smart-type', 'tell smartctl which USB bridge a disk is behind', {
+    takes: { ...DISK, '<TYPE>': 'a type of "smartctl --device", or auto to let smartctl choose' },
+    help: `
+smartctl cannot read a disk behind a USB bridge that it does not know. Most
+enclosures for SATA disks need sat. Those for NVMe need sntasmedia, sntjmicron
+or sntrealtek, according to their chip.
+
+The command reads the disk at once, and shows the result. The type stays with
+the disk, whichever name its device gets. Set it to auto before you connect the
+disk in another way.`,
+    examples: ['photos /mnt/c sat', 'photos /mnt/c auto'],
+  }).action(async ({ output, open }, { disk: which, type }) => {
+    const answer = await open((client) => client.request({ verb: 'disk-smart-type', disk: which, type }));
+    const { hardware } = answer;
+    output.result(answer);
+    output.line(`${diskText(answer.disk)} has the device type ${answer.type}.`);
+    output.line(`SMART: ${smartCell(output, hardware)}`);
+    if (hardware?.smart_error !== undefined) output.warning(`SMART cannot be read: ${hardware.smart_error}`);
+  }),
   remoteCommand('group', 'put disks into a group, for storage classes', {
     span: 'defines',
     takes: {
@@ -395,18 +414,30 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     'ID',
   ];
   output.table(present(...head, hasGroups && 'GROUP'), rows, [0, 4, 5, 6, 7, 8, 9, 10, 11]);
-  const devices = disks.flatMap(({ number, hardware }) => {
-    const { device, model, serial } = hardware ?? {};
-    const smart = smartState(hardware);
-    const shown =
-      smart === null || smart === 'passed' ? smart : output.colours.red([smart, ...smartFindings(hardware)].join(', '));
-    return (model ?? serial ?? smart) ? [[number, device, model, serial, shown]] : [];
-  });
-  if (devices.length > 0) {
-    output.line();
-    output.table(['NUMBER', 'DEVICE', 'MODEL', 'SERIAL', 'SMART'], devices, [0]);
-  }
+  printDevices(output, disks);
   for (const { path, reason } of disks) {
     if (reason !== null) output.paragraph(`${path}: ${reason}`);
+  }
+}
+
+function smartCell(output: Output, hardware: DiskReport['hardware']): string {
+  const smart = smartState(hardware) ?? 'unknown';
+  if (smart === 'unknown' || smart === 'passed') return smart;
+  return output.colours.red([smart, ...smartFindings(hardware)].join(', '));
+}
+
+function printDevices(output: Output, disks: readonly DiskReport[]): void {
+  const rows = disks.flatMap(({ number, hardware }) => {
+    const { device, model, serial, smart_type: type } = hardware ?? {};
+    const isDescribed = model ?? serial ?? smartState(hardware) ?? hardware?.smart_error;
+    const name = type === undefined ? device : `${device} (${type})`;
+    return isDescribed ? [[number, name, model, serial, smartCell(output, hardware)]] : [];
+  });
+  if (rows.length === 0) return;
+  output.line();
+  output.table(['NUMBER', 'DEVICE', 'MODEL', 'SERIAL', 'SMART'], rows, [0]);
+  for (const each of disks) {
+    const error = each.hardware?.smart_error;
+    if (each.present && error !== undefined) output.paragraph(`${each.path}: SMART cannot be read: ${error}`);
   }
 }

@@ -100,6 +100,9 @@ export const outageTimesKey = (): Buffer => settingKey('.outage-times');
 /** This marker holds the number of errors of each disk, as JSON (pool/members/disk-errors.ts). */
 export const diskErrorsKey = (): Buffer => settingKey('.disk-errors');
 
+/** This marker holds the disks' device types for smartctl, as JSON (admin/monitoring/events/smart-types.ts). */
+export const smartTypesKey = (): Buffer => settingKey('.smart-types');
+
 /** This marker holds the last day that the pool has believed, as JSON (clock-watch.ts). */
 export const clockKey = (): Buffer => settingKey('.clock');
 

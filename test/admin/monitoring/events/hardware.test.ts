@@ -5,10 +5,21 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { must } from '../../../../src/base/assert.js';
 import { smartState } from '../../../../src/admin/monitoring/api/smart-text.js';
-import { identifyDevice, remembering, withSmart } from '../../../../src/admin/monitoring/events/hardware.js';
+import { emptyState } from '../../../../src/admin/monitoring/events/event-store.js';
+import { HardwareWatch } from '../../../../src/admin/monitoring/events/hardware-watch.js';
+import {
+  hardwareOf,
+  identifyDevice,
+  remembering,
+  withSmart,
+} from '../../../../src/admin/monitoring/events/hardware.js';
+import { parseSmartType, readSmartTypes, storeSmartType } from '../../../../src/admin/monitoring/events/smart-types.js';
 import { parseSmartctl, readingsOf } from '../../../../src/admin/monitoring/events/smartctl.js';
 import { presentDevices } from '../../../../src/admin/monitoring/events/vanished-devices.js';
+import type { DiskSet } from '../../../../src/data/disk/disk-set.js';
 import { runHelper } from '../../../../src/pool/process/helper-program.js';
+import { createFakeIndex } from '../../../metadata/index/fake-log.js';
+import { until } from '../../../support/pool.js';
 import { writeScript } from '../alerts/rig.js';
 
 const root = await mkdtemp(join(tmpdir(), 'ostraka-test-'));
@@ -56,9 +67,10 @@ t.test('the SMART state is kept while the device sleeps, and not for another dev
   const failing = await withSmart(found, signal);
   t.has(failing, { model: 'WD Red', serial: 'WD-123', smart: 'failing' });
   t.match(await readFile(join(root, 'arguments'), 'utf8'), /--nocheck=standby .*\/dev\/sda\n/);
+  const unread = { ...failing, smart_error: 'smartctl gave no verdict, and ended with status 2' };
   for (const json of ['{"smartctl":{"exit_status":2}}', 'no JSON', '{"smart_status":7}']) {
     await answer(json, 2);
-    t.same(await withSmart(remembering(found, failing), signal), failing, json);
+    t.same(await withSmart(remembering(found, failing), signal), unread, json);
   }
   t.equal(remembering({ ...found, identity: 'WD-456' }, failing).smart, null);
 });
@@ -137,6 +149,80 @@ t.test('a device that stops answering keeps only its bad readings', async (t) =>
     null,
     null,
   ]);
+});
+
+const HEALTHY = JSON.stringify({ smart_status: { passed: true }, ...ata([5, 'Reallocated_Sector_Ct', '0']) });
+const UNKNOWN = { smart: null, readings: { reallocated_sectors: null } };
+const saying = (string: string): string => `echo '${JSON.stringify({ smartctl: { messages: [{ string }] } })}'; exit 2`;
+
+t.test('every failure makes a good state unknown, and says why', async (t) => {
+  const found = must(await identify(253, 0), 'it exists');
+  const read = async (known: typeof found, script: string): Promise<typeof found> => {
+    await writeScript(join(root, 'smartctl'), script);
+    return withSmart(known, signal);
+  };
+  const passed = await read(found, `echo '${HEALTHY}'`);
+  for (const [script, reason] of [
+    [saying('Device is in SLEEP mode, exit(2)'), /did not answer/],
+    [saying('/dev/sda: Unknown USB bridge [0x1234:0x5678 (0x100)]'), /Unknown USB bridge.*disk smart-type/],
+    [saying('CHECK POWER MODE not implemented, ignoring -n option'), /no verdict/],
+    ['exit 127', /not installed/],
+    ['kill -KILL $$', /SIGKILL/],
+  ] as const) {
+    const failed = await read(passed, script);
+    t.hasStrict(failed, UNKNOWN, script);
+    t.match(failed.smart_error, reason);
+    t.strictSame(await read(failed, `echo '${HEALTHY}'`), passed);
+  }
+  for (const mode of ['STANDBY_Y', 'STANDBY BY TIMER', 'LOW POWER']) {
+    t.strictSame(await read(passed, saying(`Device is in ${mode} mode, exit(2)`)), passed, mode);
+  }
+  t.hasStrict(hardwareOf(passed, false), { ...UNKNOWN, serial: 'WD-123' }, 'an offline disk');
+  t.equal(hardwareOf({ ...passed, smart: 'failing' }, false)?.smart, 'failing');
+});
+
+t.test('a device type follows its disk through a restart and to another device name', async (t) => {
+  const refusal = saying('Unknown USB bridge');
+  await writeScript(join(root, 'smartctl'), `case "$*" in *--device=sat,12*) echo '${HEALTHY}';; *) ${refusal};; esac`);
+  const { store: index } = createFakeIndex();
+  const durable = t.capture(index, 'durable', async () => undefined);
+  const state = emptyState(0);
+  const boot = async (numbers: Record<string, number>): Promise<HardwareWatch> => {
+    const members = Object.entries(numbers).map(([id, number]) => ({
+      member: { id },
+      disk: { directory: root, probe: async () => undefined, capacity: async () => ({ fileSystem: String(number) }) },
+    }));
+    const diskSet = { members: () => members } as unknown as DiskSet;
+    const types = await readSmartTypes(index);
+    return new HardwareWatch({ state, diskSet, asksSmart: true, types, signal }, { sysfs: root, udev: root });
+  };
+  const [sda, sdb, raid] = [253 * 256, 8 * 256 + 16, 9 * 256];
+
+  const first = await boot({ a: sda, b: sdb });
+  await first.useTypes(await storeSmartType(index, ['a', 'b'], 'a', 'sat,12'), 'a');
+  t.equal(durable.calls.length, 1);
+  t.has(state.hardware.a, { device: '/dev/sda', smart: 'passed', smart_type: 'sat,12' });
+
+  (await boot({ a: sdb, b: sda })).refresh();
+  await until('both disks are read', async () => state.hardware.b?.smart_error !== undefined);
+  t.has(state.hardware, { a: { device: '/dev/sdb', smart: 'passed' }, b: { device: '/dev/sda', smart: null } });
+
+  (await boot({ a: raid })).refresh();
+  await until('the disk is examined', async () => state.hardware.a?.smart_error !== undefined);
+  t.hasStrict(state.hardware.a, UNKNOWN, 'a device that is no longer found has not passed');
+
+  t.same([...(await storeSmartType(index, ['b'], 'b', 'sat'))], [['b', 'sat']]);
+  await storeSmartType(index, ['b'], 'b', parseSmartType('auto'));
+  t.equal((await readSmartTypes(index)).size, 0);
+});
+
+t.test('only the types of USB bridges are accepted, and none that writes to the disk', async (t) => {
+  for (const type of ['sat', 'sat,auto,12', 'usbjmicron,p,x,1', 'usbcypress,0x24', 'usbasm1352r,0', 'sntrealtek/sat']) {
+    t.equal(parseSmartType(` ${type.toUpperCase()}`), type);
+  }
+  for (const type of ['', 'sata', '-d sat', 'jmb39x,0', 'jms56x,0,force', 'sat+jmb39x,0']) {
+    t.throws(() => parseSmartType(type), { code: 'EINVAL' }, type);
+  }
 });
 
 t.test('a device that is gone, empty or offline is not present', async (t) => {
