@@ -1,6 +1,6 @@
 # The image of "ostraka server". docs/start/container.md describes its use.
 
-# Both must be the same Debian release, because the native modules load its libraries. The image gets the Node of the first.
+# The image gets the Node and the libraries of the first. The second must be the same Debian release, or a later one.
 ARG NODE_IMAGE=node:24-bookworm-slim
 ARG BASE_IMAGE=debian:bookworm-slim
 
@@ -8,7 +8,7 @@ FROM ${NODE_IMAGE} AS build
 WORKDIR /source
 COPY . .
 # The tests are not copied, but the build looks into their folder. The package is unpacked at once, so it is not compressed.
-RUN mkdir test && DPKG_DEB_COMPRESSOR_TYPE=none npm run package -- --out /package
+RUN mkdir test && DPKG_DEB_COMPRESSOR_TYPE=none npm run package -- --only deb --out /package
 
 # "--build-context package=DIR" replaces this stage with a package that is already built.
 FROM scratch AS package

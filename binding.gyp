@@ -1,4 +1,5 @@
-# npm runs node-gyp for a package that has this file, and this file runs native/install.sh.
+# npm runs node-gyp for a package that has this file, and this file runs native/install.sh. npm 12 does so only if the user
+# allows it. "ostraka build" runs the same script.
 #
 # It takes the place of an "install" script. If package.json has a script named build, install, preinstall, postinstall, prepare or
 # prepack, "npm install -g GIT_URL" runs a second npm in its temporary clone. That npm inherits -g, and replaces the package that is being

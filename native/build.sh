@@ -6,16 +6,18 @@ here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/.."
 . native/node-headers.sh
 
-# npm may put better-sqlite3 inside this package or next to it. Its header is given in the environment, because gyp's
-# makefiles break on paths with spaces.
-sqlite=$(node -p 'path.dirname(require.resolve("better-sqlite3/package.json"))')/deps/sqlite3
+# SQLite's header is given in the environment, because gyp's makefiles break on paths with spaces.
+sqlite=$(sources_of better-sqlite3)/deps/sqlite3
 export CPLUS_INCLUDE_PATH="$sqlite${CPLUS_INCLUDE_PATH:+:$CPLUS_INCLUDE_PATH}"
 [ "${OSTRAKA_WERROR:-}" != 1 ] || export CXXFLAGS="-Werror ${CXXFLAGS:-}"
 
 for module in io fuse; do
   cd "$here/$module"
   built="build/Release/ostraka_$module.node"
-  if [ -f "$built" ] && [ -z "$(find . -path ./build -prune -o -type f -newer "$built" -print -quit)" ]; then continue; fi
+  if [ -f "$built" ] && ! [ -e build/unfinished ]; then
+    changed=$(find . -path ./build -prune -o -type f -newer "$built" -print -quit)
+    [ -n "$changed" ] || continue
+  fi
   printf 'building native/%s\n' "$module" >&2
   # The makefiles contain paths to this folder and to Node's headers, so they are made again if either has changed.
   configured="$PWD ${npm_config_nodedir:-}"
@@ -23,7 +25,10 @@ for module in io fuse; do
     gyp configure --loglevel=error
     printf '%s\n' "$configured" >build/configured-in
   fi
+  # An interrupted build may have linked the module, but not the other targets.
+  touch build/unfinished
   gyp build --silent --jobs=2 >/dev/null
+  rm -f build/unfinished
   # make does not relink when only a README or a test has changed. Without this, every later run would call make again.
   touch "$built"
 done

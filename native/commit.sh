@@ -13,9 +13,6 @@ read_head() {
 
 if [ -e .git ]; then
   git rev-parse HEAD || read_head
-elif [ -f COMMIT ]; then
-  # "npm run tarball" adds this file.
-  cat COMMIT
 else
   # npm sets this variable during an installation. A git URL ends with the commit.
   echo "${npm_package_resolved:-}" | sed -n 's/^git.*#//p'

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds the package where npm installed it. npm runs this script through ../binding.gyp. It installs no system
-# packages.
+# Builds the package where npm installed it. npm runs this script through ../binding.gyp, and so does "ostraka build".
+# It installs no system packages, and skips what is already built.
 #
 # Usage: install.sh [check]
 # With "check", it only reports missing system packages.
@@ -17,13 +17,32 @@ fi
 # "npx ostraka" runs this script in a checkout too, where the set-up has already built everything.
 if [ "${npm_command:-}" = exec ] && [ -f dist/.built ]; then exit 0; fi
 
+if ! [ -w native ]; then
+  echo "ostraka cannot be built: this user cannot write to $PWD. Use sudo if root has installed it." >&2
+  exit 1
+fi
+# A second build waits for the first.
+exec 9>native/.lock
+flock 9
+
+# The tarball has the results of this step instead of src/.
+if [ -d src ]; then
+  sh native/bundle.sh if-changed
+  # The commit of a git URL is known only while npm installs it.
+  commit=$(sh native/commit.sh)
+  [ -z "$commit" ] || echo "$commit" >dist/commit
+fi
+
 # The outer make's settings would apply to the builds of the native modules too.
 unset MAKEFLAGS MAKELEVEL MFLAGS
 sh native/sqlite.sh installed
+# The new threads of a running daemon of 0.3.0 or earlier need files at the paths from which it has loaded SQLite. If
+# npm builds this package, it may be building those at the same time.
+if ! [ -d src ] || [ -z "${npm_lifecycle_event:-}" ]; then
+  for name in better-sqlite3 better-sqlite3-multiple-ciphers; do
+    released=node_modules/$name/build/Release/better_sqlite3.node
+    [ -e "$released" ] || install -D -m 644 native/sqlite/build/better_sqlite3.node "$released"
+  done
+fi
+# bin/ostraka.js takes the results of this step as the sign that all is built.
 sh native/build.sh
-# Development checks the types. Their declarations are not installed here.
-node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null
-sh src/web/build.sh
-sh native/released-paths.sh
-chmod +x dist/src/cli/main.js
-sh native/commit.sh >dist/commit

@@ -7,10 +7,11 @@
 # Each group adds the programs for one purpose:
 #   test      "npm test"
 #   long      all long tests; single ones need service, container, backup, clients, servers, shells, postgres, samba,
-#             nfs, rotating or programs
+#             nfs, rotating, install, emulation or programs
 #   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's
 #             demo
 #   package   "npm run package"
+#   arm64     packages for arm64 on another architecture
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -61,8 +62,19 @@ fi
 if wants long service; then
   command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
 fi
-if wants long service container package; then
+if wants long service container package emulation; then
   command -v dpkg-shlibdeps >/dev/null 2>&1 || need dpkg-dev 'builds the Debian package' dpkg-dev dpkg
+  command -v patchelf >/dev/null 2>&1 || need patchelf 'lets the packaged program find its own libraries'
+fi
+if wants long arm64 emulation; then
+  command -v aarch64-linux-gnu-g++ >/dev/null 2>&1 || need g++-aarch64-linux-gnu 'compiles for arm64'
+fi
+if wants long emulation; then
+  command -v qemu-aarch64 >/dev/null 2>&1 || need qemu-user 'runs the build for arm64 in the long tests'
+fi
+if wants long install; then
+  command -v ccache >/dev/null 2>&1 || need ccache 'lets the tests of installations compile each file once'
+  command -v curl >/dev/null 2>&1 || need curl 'sends their S3 requests'
 fi
 if wants long shells; then
   command -v zsh >/dev/null 2>&1 || need zsh 'a shell in which the long tests try completion'
@@ -195,12 +207,24 @@ if wants long servers; then
 fi
 if wants long nfs; then unpack_with_libraries ganesha ganesha.nfsd 'it exports a mount in the long tests' nfs-ganesha nfs-ganesha-vfs; fi
 
-if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
-  say 'installing npm packages (npm ci)'
-  # The packages' own scripts would compile SQLite twice, and nothing else needs them.
-  npm ci --ignore-scripts --include=dev --no-audit --no-fund >&2
-  touch node_modules/.package-lock.json
+# See src/packaging/target.ts and test/long/install/arm64.test.ts.
+unpack_for_arm64() { # FOLDER RELEASE PACKAGE..
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
+  [ ! -d "$prefix" ] || return 0
+  command -v apt-get >/dev/null 2>&1 || { say 'the packages for arm64 come only from Debian.'; return; }
+  shift
+  say "unpacking Debian's packages for arm64 into $prefix: $*"
+  { sh native/arm64-packages.sh "$prefix" "$@" || { apt-get update -q && sh native/arm64-packages.sh "$prefix" "$@"; }; } >&2 ||
+    fail 'the packages could not be fetched. Run "apt-get update" as root, then start again.'
+}
+if wants long arm64 emulation; then
+  # The libraries must be as new as the compiler.
+  release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+  unpack_for_arm64 arm64-libraries "$release" libisal-dev libxxhash-dev libzstd-dev libssl-dev libstdc++6 libatomic1
 fi
+if wants long emulation; then unpack_for_arm64 arm64-node trixie nodejs libnode-dev; fi
+
+sh native/npm-packages.sh
 
 # The builds are independent of each other, and the slowest comes first.
 printf 'native/%s.sh\n' sqlite build typescript | xargs -n 1 -P "$(nproc)" sh || fail 'the build has failed.'

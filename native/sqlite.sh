@@ -9,10 +9,17 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-# npm may put the packages inside this one or next to it.
-folder_of() { node -p 'path.dirname(require.resolve(process.argv[1] + "/package.json"))' "$1"; }
-library=$(folder_of better-sqlite3)
-ciphers=$(folder_of better-sqlite3-multiple-ciphers)/deps/sqlite3
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+trap 'exit 1' HUP INT TERM
+if [ $# -eq 2 ]; then
+  mkdir "$work/bin"
+  ln -s "$1" "$work/bin/node"
+  export PATH="$work/bin:$PATH"
+fi
+. native/node-headers.sh
+library=$(sources_of better-sqlite3)
+ciphers=$(sources_of better-sqlite3-multiple-ciphers)/deps/sqlite3
 
 # src/metadata/index/sqlite/library.ts makes the same test at run time: the module has a cipher, and reports that a
 # directory cannot be read.
@@ -35,15 +42,6 @@ esac
 if [ $# -lt 2 ] && [ -z "${outdated:-}" ] && is_correct "$output" 2>/dev/null; then exit 0; fi
 
 echo 'building SQLite' >&2
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-trap 'exit 1' HUP INT TERM
-if [ $# -eq 2 ]; then
-  mkdir "$work/bin"
-  ln -s "$1" "$work/bin/node"
-  export PATH="$work/bin:$PATH"
-fi
-. native/node-headers.sh
 cp -R "$library/binding.gyp" "$library/deps" "$library/src" "$work"
 cp "$ciphers"/*.h "$work/deps/sqlite3"
 cd "$work"
@@ -68,6 +66,11 @@ gyp rebuild --release --silent >/dev/null
 # mounted with noexec.
 mkdir -p "$(dirname "$output")"
 install -m 644 build/Release/better_sqlite3.node "$output.new"
+# A module for another architecture cannot be tested here.
+if [ -n "${OSTRAKA_CROSS_NODE:-}" ]; then
+  mv "$output.new" "$output"
+  exit 0
+fi
 if ! node -e 'process.dlopen({ exports: {} }, process.argv[1])' "$output.new"; then
   echo "SQLite was built with the headers of another Node. Set npm_config_nodedir to the folder of Node $(node --version)." >&2
   exit 1

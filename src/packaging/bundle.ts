@@ -1,10 +1,12 @@
 /** Bundles the program's entry points from their sources into dist/bundle. native/bundle.sh runs it. */
 import { createHash } from 'node:crypto';
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { basename, dirname, join } from 'node:path';
 import { build, type BuildOptions, type BuildResult, type Plugin } from 'esbuild';
 import { BUNDLE_FOLDER, ENTRY_POINTS } from '../base/entry-points.js';
 import { packageRoot } from '../base/package-root.js';
+import { BUNDLE_NOTICES, npmNotice } from './licences.js';
 
 /**
  * These large libraries get files of their own, which only the processes that use them load. The modules of one file
@@ -18,6 +20,9 @@ const LIBRARIES: Readonly<Record<string, readonly string[]>> = {
   openid: ['jose', 'openid-client'],
   prometheus: ['prom-client'],
 };
+
+/** src/web/build.sh bundles these. */
+const CONSOLE_PACKAGES = ['preact', 'uplot'];
 
 const OPTIONS = {
   absWorkingDir: packageRoot,
@@ -84,11 +89,13 @@ async function replace(path: string, content: string | Uint8Array): Promise<void
   await rename(temporary, path);
 }
 
-/** Returns the folders of the npm packages whose code is in the bundles. */
+/** Returns the folders of the npm packages whose code is in the bundles or in the console. */
 function packagesIn(bundles: readonly Bundle[]): string[] {
   const inputs = bundles.flatMap(({ metafile }) => Object.keys(metafile.inputs));
   const folders = inputs.flatMap((path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? []);
-  return [...new Set(folders)].sort();
+  const bundled = [...new Set(folders)].sort().map((folder) => join(packageRoot, folder));
+  const require = createRequire(import.meta.url);
+  return [...bundled, ...CONSOLE_PACKAGES.map((name) => dirname(require.resolve(`${name}/package.json`)))];
 }
 
 const libraries = Object.entries(LIBRARIES).map(([name, modules]) => bundleLibrary(name, modules));
@@ -109,7 +116,8 @@ for (const { path, contents } of files) {
 // This comes first, so that a new worker never takes itself for the build of a running daemon.
 await replace(join(BUNDLE_FOLDER, 'build-id'), digest.digest('hex'));
 for (const { path, contents } of files) await replace(path, contents);
-await replace(join(BUNDLE_FOLDER, 'packages.json'), JSON.stringify(packagesIn(bundles)));
+const notices = await Promise.all(packagesIn(bundles).map(npmNotice));
+await replace(BUNDLE_NOTICES, notices.join(''));
 
 const current = new Set(files.map(({ path }) => basename(path)));
 for (const name of await readdir(BUNDLE_FOLDER)) {

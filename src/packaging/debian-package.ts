@@ -2,17 +2,17 @@
  * Builds the Debian package: adds the documentation, the completion scripts and the control files to the tree, and runs
  * dpkg-deb.
  */
-import { mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { packageRoot } from '../base/package-root.js';
+import { DEBIAN_FOLDER } from '../base/packaged-layout.js';
 import { completionScript } from '../cli/completion/scripts.js';
+import { readManifest } from './licences.js';
 import { manPages } from './man-pages.js';
-import type { PackagedNode } from './packaged-node.js';
-import { addProgramFiles, filesBelow, readManifest, type Licence } from './program-files.js';
+import type { ProgramFiles } from './program-files.js';
 import { addSystemFiles } from './system-files.js';
-import { runTool, Tree } from './tree.js';
+import { filesBelow, publish, runTool, Tree } from './tree.js';
 
 const DOCUMENTS = '/usr/share/doc/ostraka';
 
@@ -21,7 +21,7 @@ const DESCRIPTION = `file system on several disks that survives disk failures
  erasure-codes files across the disks, verifies every read, and repairs damage
  in the background. With six disks, any two can fail.
  .
- The package contains its own copy of Node.js.`;
+ The package contains its own copies of Node.js and of its libraries.`;
 
 export interface Release {
   /** The Debian version, such as 0.2.0-1. */
@@ -45,26 +45,27 @@ async function addCommandHelp(tree: Tree, program: Command, { date }: Release): 
 async function addDocuments(
   tree: Tree,
   { version, maintainer, date }: Release,
-  licences: readonly Licence[],
+  notices: string,
 ): Promise<void> {
-  for (const file of ['README.md', ...(await filesBelow(join(packageRoot, 'docs'))).map((name) => `docs/${name}`)]) {
-    await tree.copy(join(packageRoot, file), `${DOCUMENTS}/${file}`);
-  }
+  await tree.copy(join(packageRoot, 'README.md'), `${DOCUMENTS}/README.md`);
+  await tree.copyFolder(join(packageRoot, 'docs'), `${DOCUMENTS}/docs`);
   await tree.writeCompressed(`${DOCUMENTS}/changelog`, await readFile(join(packageRoot, 'CHANGELOG.md'), 'utf8'));
   const signature = ` -- ${maintainer}  ${date.toUTCString().replace('GMT', '+0000')}`;
   const entry = `ostraka (${version}) unstable; urgency=medium\n\n  * See changelog.gz for the changes.\n\n${signature}\n`;
   await tree.writeCompressed(`${DOCUMENTS}/changelog.Debian`, entry);
   const own = `Ostraka is licensed under the Apache License, Version 2.0. See /usr/share/common-licenses/Apache-2.0.
 The package also contains the following software.\n`;
-  const others = licences.map(({ subject, text }) => `\n${subject}\n${'='.repeat(subject.length)}\n\n${text.trim()}\n`);
-  await tree.write(`${DOCUMENTS}/copyright`, own + others.join(''));
+  await tree.write(`${DOCUMENTS}/copyright`, own + notices);
 }
 
-/** Returns the packages of the shared libraries that the binaries load. */
-async function libraryPackages(work: string, architecture: string, binaries: readonly string[]): Promise<string> {
+/** Returns the packages of the shared libraries that the program does not contain. */
+async function libraryPackages(work: string, { architecture, glibc, external, node }: ProgramFiles): Promise<string> {
+  const libc = `libc6 (>= ${glibc})`;
+  if (external.length === 0) return libc;
   // dpkg-shlibdeps requires the control file of a source package.
   await writeFile(join(work, 'debian/control'), `Source: ostraka\n\nPackage: ostraka\nArchitecture: ${architecture}\n`);
-  return (await runTool('dpkg-shlibdeps', ['-O', '--warnings=0', ...binaries], work)).replace('shlibs:Depends=', '');
+  const ofNode = await runTool('dpkg-shlibdeps', ['-O', '--warnings=0', '-xlibc6', node.path], work);
+  return ofNode.replace('shlibs:Depends=', `${libc}, `);
 }
 
 async function addControlFiles(
@@ -115,31 +116,22 @@ export async function releaseOf(revision: string, env: NodeJS.ProcessEnv): Promi
 }
 
 /**
- * Writes the package into a folder, and returns its path.
+ * Writes the package into the folder `out`, and returns its path.
  * @param program the command with all verbs
  */
 export async function buildPackage(
   program: Command,
   release: Release,
-  node: PackagedNode,
-  folder: string,
+  files: ProgramFiles,
+  work: string,
+  out: string,
 ): Promise<string> {
-  const architecture = await runTool('dpkg', ['--print-architecture']);
-  const path = join(folder, `ostraka_${release.version}_${architecture}.deb`);
-  await mkdir(folder, { recursive: true });
-  const work = await mkdtemp(join(tmpdir(), 'ostraka-package-'));
-  try {
-    const tree = new Tree(join(work, 'debian/ostraka'));
-    const { binaries, licences } = await addProgramFiles(tree, node);
-    await addSystemFiles(tree);
-    await addCommandHelp(tree, program, release);
-    await addDocuments(tree, release, licences);
-    await addControlFiles(tree, release, architecture, await libraryPackages(work, architecture, binaries));
-    await runTool('dpkg-deb', ['--root-owner-group', '--build', tree.root, `${path}.new`]);
-    await rename(`${path}.new`, path);
-    return path;
-  } finally {
-    await rm(`${path}.new`, { force: true });
-    await rm(work, { recursive: true, force: true });
-  }
+  const tree = new Tree(join(work, 'debian/ostraka'));
+  await tree.shareFolder(files.folder, `${DEBIAN_FOLDER}/files`);
+  await addSystemFiles(tree);
+  await addCommandHelp(tree, program, release);
+  await addDocuments(tree, release, files.notices);
+  await addControlFiles(tree, release, files.architecture, await libraryPackages(work, files));
+  const path = join(out, `ostraka_${release.version}_${files.architecture}.deb`);
+  return publish(path, (temporary) => runTool('dpkg-deb', ['--root-owner-group', '--build', tree.root, temporary]));
 }

@@ -1,6 +1,8 @@
-/** The entry point of `npm run package`. It prints the path of the package that it has built. */
+/** The entry point of `npm run package`. It prints one path: that of the Debian package, or else of the archive. */
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { systemClock } from '../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { packageRoot } from '../base/package-root.js';
@@ -8,12 +10,15 @@ import { buildProgram } from '../cli/program.js';
 import { exitCodeOf } from '../cli/shared/exit-codes.js';
 import { Output } from '../cli/shared/output.js';
 import { ownFolders } from '../pool/config/folders.js';
+import { buildArchive } from './archive.js';
 import { buildPackage, releaseOf } from './debian-package.js';
-import { identifyNode, supportWarning } from './packaged-node.js';
+import { identifyNode, supportWarning, type PackagedNode } from './packaged-node.js';
+import { collectProgramFiles } from './program-files.js';
 
-const { out, revision, node } = new Command('npm run package --')
-  .description('build the Debian package')
-  .option('--out <DIR>', 'the directory for the package', join(packageRoot, 'dist'))
+const { out, only, revision, node } = new Command('npm run package --')
+  .description('build the archive and the Debian package')
+  .addOption(new Option('--only <KIND>', 'build only one of them').choices(['archive', 'deb']))
+  .option('--out <DIR>', 'the directory for them', join(packageRoot, 'dist'))
   .option(
     '--revision <REVISION>',
     'the part of the version after the dash; raise it for another build of one version',
@@ -21,14 +26,35 @@ const { out, revision, node } = new Command('npm run package --')
   )
   .option(
     '--node <FILE>',
-    'the Node that the package contains, such as bin/node of an official archive',
+    'the Node that they contain, such as bin/node of an official archive; it may be for arm64',
     process.execPath,
   )
   .addHelpText('after', '\nExample:\n  npm run package -- --node /opt/node-24/bin/node --revision 2\n')
   .parse()
-  .opts<{ out: string; revision: string; node: string }>();
+  .opts<{ out: string; only?: 'archive' | 'deb'; revision: string; node: string }>();
 
 const output = new Output();
+
+async function build(packaged: PackagedNode, work: string, folder: string): Promise<void> {
+  output.note(`Packaging Ostraka with Node ${packaged.version}…`);
+  const files = await collectProgramFiles(packaged, work);
+  if (only !== 'deb') {
+    if (files.external.length > 0) {
+      output.warning(
+        `the archive is not self-contained, because this Node needs ${files.external.join(', ')}. Choose an official build with "npm run package -- --node FILE".`,
+      );
+    }
+    const archive = await buildArchive(files, work, folder);
+    output.note(`Wrote ${archive}, which needs glibc ${files.glibc} or later.`);
+    if (only === 'archive') output.line(archive);
+  }
+  if (only !== 'archive') {
+    const program = await buildProgram({ folders: ownFolders(), output });
+    const release = await releaseOf(revision, process.env);
+    output.line(await buildPackage(program, release, files, work, folder));
+  }
+}
+
 // The package's directories must be readable by all users.
 process.umask(0o022);
 try {
@@ -42,9 +68,14 @@ try {
   const packaged = await identifyNode(resolve(cwd, node));
   const warning = supportWarning(packaged, new Date(systemClock.now().seconds * 1000));
   if (warning !== undefined) output.warning(warning);
-  const program = await buildProgram({ folders: ownFolders(), output });
-  output.note(`Building the Debian package with Node ${packaged.version}…`);
-  output.line(await buildPackage(program, await releaseOf(revision, process.env), packaged, resolve(cwd, out)));
+  const folder = resolve(cwd, out);
+  await mkdir(folder, { recursive: true });
+  const work = await mkdtemp(resolve(tmpdir(), 'ostraka-package-'));
+  try {
+    await build(packaged, work, folder);
+  } finally {
+    await rm(work, { recursive: true, force: true });
+  }
 } catch (thrown) {
   const error = asOperatingError(thrown);
   output.error(error);

@@ -1,144 +1,77 @@
 /**
- * Collects what the program needs at run time: Node, the compiled code, the native modules and the npm packages, with
- * their licences.
+ * Collects what the program needs at run time in one folder: Node, the bundles, the native modules and their libraries.
+ * The archive and the Debian package both contain that folder.
  */
-import { existsSync } from 'node:fs';
-import { readdir, readFile } from 'node:fs/promises';
-import { dirname, join, relative } from 'node:path';
-import { DEBIAN_FOLDER } from '../base/debian-layout.js';
-import { BUNDLE_FOLDER } from '../base/entry-points.js';
-import { OperatingError } from '../base/errors.js';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { LOADER_OPTIONS } from '../base/entry-points.js';
 import { packageRoot, packageVersion } from '../base/package-root.js';
-import type { PackagedNode } from './packaged-node.js';
-import { runTool, type Tree } from './tree.js';
+import { HEAP_OPTION, heapOption } from '../pool/config/memory.js';
+import { daemonCommand } from '../pool/process/launch.js';
+import { addLibraries, copyrightPath, type Libraries } from './libraries.js';
+import { BUNDLE_NOTICES, noticeAt, sqliteNotices } from './licences.js';
+import { prefixOf, type PackagedNode } from './packaged-node.js';
+import { nativeFiles, targetOf } from './target.js';
+import { runTool, Tree } from './tree.js';
 
-/** dpkg unpacks the program here. */
-export const FILES = `${DEBIAN_FOLDER}/files`;
-
-/** The console's bundle contains these packages. */
-const BUNDLED = ['node_modules/preact', 'node_modules/uplot'];
-
-/** native/setup.sh has built and tested it. */
-const SQLITE_MODULE = 'node_modules/better-sqlite3/build/Release/better_sqlite3.node';
-
-export interface Manifest {
-  readonly name: string;
-  readonly version: string;
-  readonly description?: string;
-  readonly license?: string;
-  readonly dependencies?: Readonly<Record<string, string>>;
-}
-
-export interface Licence {
-  readonly subject: string;
-  readonly text: string;
-}
-
-export async function readManifest(folder: string): Promise<Manifest> {
-  return JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')) as Manifest;
-}
-
-/** Lists the regular files below a folder, relative to it. */
-export async function filesBelow(folder: string): Promise<string[]> {
-  const entries = await readdir(folder, { recursive: true, withFileTypes: true });
-  return entries
-    .filter((entry) => entry.isFile())
-    .map((entry) => relative(folder, join(entry.parentPath, entry.name)))
-    .sort();
-}
-
-async function licenceAt(subject: string, candidates: readonly string[]): Promise<Licence> {
-  const path = candidates.find((each) => existsSync(each));
-  if (path === undefined) {
-    throw new OperatingError('ENOENT', `the licence of ${subject} was not found`, {
-      hint: `It belongs in ${candidates.join(' or ')}.`,
-    });
-  }
-  return { subject, text: await readFile(path, 'utf8') };
-}
-
-async function licenceOf(source: string, files: readonly string[]): Promise<Licence> {
-  const { name, version, license = 'not stated' } = await readManifest(source);
-  const licenceFile = files.find((file) => /^licen[cs]e[^/]*$/i.test(file));
-  const text = licenceFile === undefined ? `Licence: ${license}` : await readFile(join(source, licenceFile), 'utf8');
-  return { subject: `${name} ${version}`, text };
+export interface ProgramFiles extends Libraries {
+  readonly folder: string;
+  readonly architecture: string;
+  readonly node: PackagedNode;
 }
 
 /**
- * Returns the comments of SQLite3 Multiple Ciphers that state a copyright and a licence. Its npm package has no
- * separate file for them.
+ * The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the
+ * environment names.
  */
-async function cipherNotices(): Promise<string> {
-  const source = await readFile(
-    join(packageRoot, 'node_modules/better-sqlite3-multiple-ciphers/deps/sqlite3/sqlite3.c'),
-    'latin1',
-  );
-  const comments = source.replaceAll('\r', '').match(/^\/\*(?:(?!\*\/)[^])*\*\//gm) ?? [];
-  const terms = comments.filter((comment) =>
-    /Permission is hereby granted|Redistributions in binary form/.test(comment),
-  );
-  return [
-    'Copyright Ulrich Telle and Frank Denis, under the MIT licence. Parts have the following terms.',
-    ...new Set(terms),
-  ].join('\n\n');
-}
-
-/** Adds Node and the native modules, and returns their paths in the tree. */
-async function addBinaries(tree: Tree, node: PackagedNode): Promise<string[]> {
-  const at = (file: string): string => join(tree.root, FILES, file);
-  const files = node.path === process.execPath ? [SQLITE_MODULE] : [];
-  for (const folder of ['native/io/build/Release', 'native/fuse/build/Release']) {
-    for (const name of await readdir(join(packageRoot, folder))) {
-      if (/^ostraka(_\w+\.node|-\w+)$/.test(name)) files.push(join(folder, name));
-    }
-  }
-  for (const file of files) {
-    await tree.copy(join(packageRoot, file), join(FILES, file), file.endsWith('.node') ? 0o644 : 0o755);
-  }
-  await tree.copy(node.path, join(FILES, 'node'), 0o755);
-  if (node.path !== process.execPath) {
-    // Our own modules use Node-API, but better-sqlite3 works only with the major version of Node that it was built for.
-    await runTool('sh', [join(packageRoot, 'native/sqlite.sh'), node.path, at(SQLITE_MODULE)]);
-    files.push(SQLITE_MODULE);
-  }
-  const binaries = ['node', ...files].map(at);
-  await runTool('strip', ['--strip-unneeded', '--remove-section=.comment', ...binaries]);
-  return binaries;
-}
+const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/bundle/heap-option.js" || echo ${heapOption(0)})`;
 
 /**
- * Adds the program to the tree. Returns the paths of its machine code there, and the licences of the parts that others
- * wrote.
+ * Returns a script that runs Node with these arguments. It resolves its own path once, so that all files come from one
+ * version.
  */
-export async function addProgramFiles(
-  tree: Tree,
-  node: PackagedNode,
-): Promise<{ binaries: string[]; licences: Licence[] }> {
-  const { name } = await readManifest(packageRoot);
-  await tree.write(
-    join(FILES, 'package.json'),
-    `${JSON.stringify({ name, version: await packageVersion(), type: 'module' })}\n`,
-  );
-  for (const file of await filesBelow(BUNDLE_FOLDER)) {
-    await tree.copy(join(BUNDLE_FOLDER, file), join(FILES, 'dist/bundle', file));
-  }
-  const prefix = dirname(dirname(node.path));
+function launcher(args: readonly string[]): string {
+  return `#!/bin/sh
+root=$(command -p readlink -ev -- "$0") || exit
+root=\${root%/*}
+exec "$root/node" ${args.map((word) => `"${word}"`).join(' ')} "$@"
+`;
+}
+
+async function addScripts(tree: Tree): Promise<void> {
+  const manifest = { name: 'ostraka', version: await packageVersion(), type: 'module' };
+  await tree.write('package.json', `${JSON.stringify(manifest)}\n`);
+  for (const folder of ['dist/bundle', 'dist/web']) await tree.copyFolder(join(packageRoot, folder), folder);
+  await tree.write('ostraka', launcher(['$root/dist/bundle/ostraka.js']), 0o755);
+  // During a downgrade, /usr/bin/ostraka of 0.4.0 or earlier runs this file.
+  await tree.write('dist/src/cli/main.js', "import '../../bundle/ostraka.js';\n");
+  const options = daemonCommand().slice(1, -1);
+  const fixedOptions = options.filter((word) => !word.startsWith(HEAP_OPTION) && !LOADER_OPTIONS.includes(word));
+  await tree.write('daemon', launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);
+}
+
+/** @param work the temporary folder of the build */
+export async function collectProgramFiles(node: PackagedNode, work: string): Promise<ProgramFiles> {
+  const target = await targetOf(node);
   const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) =>
-    join(prefix, path),
+    join(prefixOf(node.path), path),
   );
-  const licences = [
-    await licenceAt(`Node.js ${node.version}`, nodeLicences),
-    await licenceAt('xxHash, which is compiled into the native modules', ['/usr/share/doc/libxxhash-dev/copyright']),
-    { subject: 'SQLite, which is compiled into better-sqlite3', text: 'SQLite is in the public domain.' },
-    { subject: 'SQLite3 Multiple Ciphers, which encrypts the index', text: await cipherNotices() },
+  const notices = [
+    await noticeAt(`Node.js ${node.version}`, nodeLicences),
+    await noticeAt('xxHash, which is compiled into the native modules', [copyrightPath('libxxhash-dev', target)]),
+    await sqliteNotices(),
+    await readFile(BUNDLE_NOTICES, 'utf8'),
   ];
-  for (const file of await filesBelow(join(packageRoot, 'dist/web'))) {
-    await tree.copy(join(packageRoot, 'dist/web', file), join(FILES, 'dist/web', file));
-  }
-  const packages = JSON.parse(await readFile(join(BUNDLE_FOLDER, 'packages.json'), 'utf8')) as string[];
-  for (const folder of [...packages, ...BUNDLED]) {
-    const source = join(packageRoot, folder);
-    licences.push(await licenceOf(source, await readdir(source)));
-  }
-  return { binaries: await addBinaries(tree, node), licences };
+  const tree = new Tree(join(work, 'program'));
+  await addScripts(tree);
+
+  const binaries = await nativeFiles(node, target, join(work, 'build'));
+  binaries.set('node', node.path);
+  for (const [path, from] of binaries) await tree.copy(from, path, path.endsWith('.node') ? 0o644 : 0o755);
+  const paths = [...binaries.keys()];
+  // This comes first, because strip can damage a file that patchelf has changed.
+  await runTool(`${target.triplet}-strip`, ['--strip-unneeded', '--remove-section=.comment', ...paths], tree.root);
+  const libraries = await addLibraries(tree, paths, target);
+  notices.push(libraries.notices);
+  return { ...libraries, notices: notices.join(''), folder: tree.root, architecture: target.architecture, node };
 }

@@ -1,30 +1,22 @@
 /**
- * Generates the files that connect the program to the system: its launchers, the helpers for mount(8), and the systemd
+ * Generates the files that connect the program to the system: its command, the helpers for mount(8), and the systemd
  * units.
  */
-import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/debian-layout.js';
-import { LOADER_OPTIONS } from '../base/entry-points.js';
+import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/packaged-layout.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
 import { unitNames, unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
 import { foldersOf } from '../pool/config/folders.js';
-import { HEAP_OPTION, heapOption } from '../pool/config/memory.js';
-import { daemonCommand } from '../pool/process/launch.js';
-import { FILES } from './program-files.js';
 import type { Tree } from './tree.js';
 
-/**
- * Returns a script that runs Node with these arguments. It resolves the link once, so that all files come from one
- * version.
- */
-function launcher(args: readonly string[]): string {
-  return `#!/bin/sh
+/** Until an upgrade is configured, the current copy may be that of 0.4.0 or earlier, which has no launcher. */
+const COMMAND = `#!/bin/sh
 root=$(command -p readlink -e ${DEBIAN_FOLDER}/current) || {
   echo 'ostraka: the package is not configured. Run "dpkg --configure ostraka".' >&2
   exit 1
 }
-exec "$root/node" ${args.map((word) => `"${word}"`).join(' ')} "$@"
+[ -e "$root/ostraka" ] || exec "$root/node" "$root/dist/src/cli/main.js" "$@"
+exec "$root/ostraka" "$@"
 `;
-}
 
 /** Returns the units that `ostraka systemd install` would write, as templates for a pool of root at /srv/NAME. */
 export function templateUnits(): Unit[] {
@@ -59,17 +51,8 @@ export function templateUnits(): Unit[] {
   });
 }
 
-/**
- * The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the
- * environment names.
- */
-const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/bundle/heap-option.js" || echo ${heapOption(0)})`;
-
 export async function addSystemFiles(tree: Tree): Promise<void> {
-  await tree.write(DEBIAN_COMMAND, launcher(['$root/dist/bundle/ostraka.js']), 0o755);
-  const options = daemonCommand().slice(1, -1);
-  const fixedOptions = options.filter((word) => !word.startsWith(HEAP_OPTION) && !LOADER_OPTIONS.includes(word));
-  await tree.write(`${FILES}/daemon`, launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);
+  await tree.write(DEBIAN_COMMAND, COMMAND, 0o755);
   for (const [name, verb] of Object.entries(HELPERS)) {
     await tree.write(`/usr/sbin/${name}`, `#!/bin/sh\n${PACKAGE_MARK}\nexec ${DEBIAN_COMMAND} ${verb} "$@"\n`, 0o755);
   }

@@ -53,6 +53,8 @@ const NEEDS = {
   rotating: /'--rotating'/,
   samba: /\bsmbclient\b/,
   nfs: /\bganesha\b/,
+  install: /^test\/long\/install\//,
+  emulation: /\bqemu-aarch64\b/,
   container: /^test\/long\/container\//,
   programs: /\b(bindfs|borg|s3fs|vim)\b/,
 };

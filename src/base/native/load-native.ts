@@ -6,6 +6,7 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { crashOnBug, OperatingError } from '../errors.js';
 import { packageRoot } from '../package-root.js';
+import { launchers } from '../packaged-layout.js';
 
 /** The packages of the shared libraries that the modules need, by the library's name. */
 const PACKAGES: Readonly<Record<string, string>> = {
@@ -30,6 +31,13 @@ function reasonOfLoader({ message }: Error): string {
 
 /** Explains why the dynamic loader or Node refused a native module. Both give the reason only as text. */
 export function loadFailure(what: string, cause: Error): OperatingError {
+  if (launchers !== undefined) {
+    const [reason = ''] = cause.message.split('\n');
+    const hint = /GLIBC_[\d.]+' not found/.test(reason)
+      ? 'This build of Ostraka needs a newer system. Upgrade the system, or install Ostraka with npm.'
+      : `Files in ${packageRoot} are missing or damaged. Install the archive or the Debian package again.`;
+    return new OperatingError('ENOENT', `${what} cannot be loaded: ${reason}`, { hint, cause });
+  }
   const [, file, library] =
     /(?:^|\s)((lib[\w+-]+)\.so[\d.]*): cannot open shared object file/.exec(cause.message) ?? [];
   const remedy = PACKAGES[library ?? ''];
@@ -40,7 +48,7 @@ export function loadFailure(what: string, cause: Error): OperatingError {
     });
   }
   return new OperatingError('ENOENT', `${what} cannot be loaded: ${reasonOfLoader(cause)}`, {
-    hint: `Run "npm rebuild" in ${packageRoot}`,
+    hint: `Run "ostraka build" as the owner of ${packageRoot}.`,
     cause,
   });
 }

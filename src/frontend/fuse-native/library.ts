@@ -11,6 +11,7 @@
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
 import { OperatingError } from '../../base/errors.js';
+import { launchers } from '../../base/packaged-layout.js';
 
 /** Operations of libfuse 2 that the package passes on, and that we serve. */
 export const OPERATIONS = [
@@ -77,6 +78,7 @@ export const OPERATION_NUMBERS = 35;
 
 const HINT =
   'Install it with "npm install fuse-native@2.2.6" and, on Debian, "apt-get install libfuse2"; or mount without --binding, which needs neither.';
+const PACKAGED_HINT = 'Only an installation by npm has it. Mount without --binding.';
 
 /** @throws OperatingError ENOSYS if the package or libfuse 2 is not installed */
 export function loadLibrary(): Library {
@@ -89,7 +91,7 @@ export function loadLibrary(): Library {
   } catch (thrown) {
     const reason = thrown instanceof Error ? (thrown.message.split('\n')[0] ?? '') : String(thrown);
     throw new OperatingError('ENOSYS', `the fuse-native binding cannot be loaded: ${reason}`, {
-      hint: HINT,
+      hint: launchers === undefined ? HINT : PACKAGED_HINT,
       cause: thrown,
     });
   }

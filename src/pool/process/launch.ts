@@ -11,13 +11,13 @@ import { join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { DEBIAN_DAEMON, isDebianPackage } from '../../base/debian-layout.js';
 import { entryPath, LOADER_OPTIONS, type EntryPoint } from '../../base/entry-points.js';
 import { OperatingError, asOperatingError, errnoName } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { openToAppend } from '../../base/owned-files.js';
 import { packageRoot } from '../../base/package-root.js';
+import { launchers } from '../../base/packaged-layout.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { settleState } from '../config/state-on-disks.js';
 import { errorSchema, errorFrom } from './error-message.js';
@@ -183,12 +183,9 @@ export function daemonCommand(entry: EntryPoint = 'daemon'): string[] {
  */
 export const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
 
-/**
- * The keeper repeats its command after a crash. By then, an upgrade of the Debian package may have replaced this
- * version.
- */
+/** The keeper repeats its command after a crash. By then, an upgrade may have replaced this version. */
 function keeperCommand(): string[] {
-  return [...KEEPER, ...(isDebianPackage ? [DEBIAN_DAEMON] : daemonCommand())];
+  return [...KEEPER, ...(launchers === undefined ? daemonCommand() : [launchers.daemon])];
 }
 
 function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'mountOptions' | 'work'>): string[] {

@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process';
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join, resolve, dirname, isAbsolute } from 'node:path';
-import { DEBIAN_COMMAND, isDebianPackage } from '../../../base/debian-layout.js';
 import { entryPath } from '../../../base/entry-points.js';
 import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
+import { launchers } from '../../../base/packaged-layout.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import type { PhysicalPath } from '../../../frontend/fuse/physical-path.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
@@ -36,7 +36,7 @@ export function runProgram(program: string, args: readonly string[], hint?: stri
 
 /** Returns the words that run this installation of `ostraka`. */
 export function ownCommand(): string[] {
-  return isDebianPackage ? [DEBIAN_COMMAND] : [process.execPath, entryPath('ostraka')];
+  return launchers === undefined ? [process.execPath, entryPath('ostraka')] : [launchers.command];
 }
 
 export async function replaceFile(path: string, text: string, mode: number): Promise<void> {

@@ -9,9 +9,7 @@ import { packageRoot } from '../../../base/package-root.js';
 
 type Binding = Pick<Database.Options, 'nativeBinding'>;
 
-/**
- * An installation by npm has the module here. A checkout and the Debian package have it in better-sqlite3's own folder.
- */
+/** An installation has the module here. A checkout has it in better-sqlite3's own folder. */
 const INSTALLED = join(packageRoot, 'native/sqlite/build/better_sqlite3.node');
 const KEY = 'ostraka-sqlite';
 

@@ -27,7 +27,7 @@ t.test('a page that cannot be read is an I/O error, and is not replaced by the c
 t.test('an SQLite that hides a failed read or has no cipher is refused', async (t) => {
   verifyLibrary((path, options) => openDatabase(path, options ?? {}));
   const readsAnything = (): ReturnType<typeof openDatabase> => openDatabase(':memory:', {});
-  t.throws(() => verifyLibrary(readsAnything), { message: /takes a failed read for a success/, hint: /npm rebuild/ });
+  t.throws(() => verifyLibrary(readsAnything), { message: /takes a failed read for a success/, hint: /ostraka build/ });
   t.throws(() => verifyLibrary(() => Object.assign(readsAnything(), { pragma: () => undefined })), {
     message: /has no cipher/,
   });

@@ -1,0 +1,60 @@
+/** Collects the licence notices of the software that others wrote. Each notice is a text with a heading. */
+import { existsSync } from 'node:fs';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { BUNDLE_FOLDER } from '../base/entry-points.js';
+import { OperatingError } from '../base/errors.js';
+import { packageRoot } from '../base/package-root.js';
+
+/** The notices of the npm packages in the bundles and in the console. */
+export const BUNDLE_NOTICES: string = join(BUNDLE_FOLDER, 'licences.txt');
+
+export interface Manifest {
+  readonly name: string;
+  readonly version: string;
+  readonly license?: string;
+}
+
+export async function readManifest(folder: string): Promise<Manifest> {
+  return JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')) as Manifest;
+}
+
+function notice(subject: string, text: string): string {
+  return `\n${subject}\n${'='.repeat(subject.length)}\n\n${text.trim()}\n`;
+}
+
+/** @throws OperatingError ENOENT if none of the files exists */
+export async function noticeAt(subject: string, candidates: readonly string[]): Promise<string> {
+  const path = candidates.find((each) => existsSync(each));
+  if (path === undefined) {
+    throw new OperatingError('ENOENT', `the licence of ${subject} was not found`, {
+      hint: `It belongs in ${candidates.join(' or ')}.`,
+    });
+  }
+  return notice(subject, await readFile(path, 'utf8'));
+}
+
+export async function npmNotice(folder: string): Promise<string> {
+  const { name, version, license = 'not stated' } = await readManifest(folder);
+  const file = (await readdir(folder)).find((each) => /^licen[cs]e/i.test(each));
+  const text = file === undefined ? `Licence: ${license}` : await readFile(join(folder, file), 'utf8');
+  return notice(`${name} ${version}`, text);
+}
+
+/** The npm package of SQLite3 Multiple Ciphers states its copyrights and licences only in comments. */
+export async function sqliteNotices(): Promise<string> {
+  const path = join(packageRoot, 'node_modules/better-sqlite3-multiple-ciphers/deps/sqlite3/sqlite3.c');
+  const source = await readFile(path, 'latin1');
+  const comments = source.replaceAll('\r', '').match(/^\/\*(?:(?!\*\/)[^])*\*\//gm) ?? [];
+  const terms = comments.filter((comment) =>
+    /Permission is hereby granted|Redistributions in binary form/.test(comment),
+  );
+  const ciphers = [
+    'Copyright Ulrich Telle and Frank Denis, under the MIT licence. Parts have the following terms.',
+    ...new Set(terms),
+  ];
+  return (
+    notice('SQLite, which is compiled into better-sqlite3', 'SQLite is in the public domain.') +
+    notice('SQLite3 Multiple Ciphers, which encrypts the index', ciphers.join('\n\n'))
+  );
+}
