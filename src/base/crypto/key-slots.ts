@@ -40,7 +40,7 @@ async function wrappingKey(
   if (cost === undefined) {
     return new Uint8Array(hkdfSync('sha256', secret.reveal(), salt, 'ostraka key slot', KEY_BYTES));
   }
-  const { argon2id } = await import('hash-wasm');
+  const { argon2id } = (await import('hash-wasm')).default;
   const parameters = { memorySize: cost.memoryKiB, iterations: cost.passes, parallelism: cost.lanes };
   return argon2id({ ...parameters, password: secret.reveal(), salt, hashLength: KEY_BYTES, outputType: 'binary' });
 }

@@ -76,7 +76,8 @@ export class Archives {
   async open(request: ArchiveRequest): Promise<Content> {
     this.#admit();
     try {
-      const [members, { ZipFile }] = await Promise.all([this.#members(request), import('yazl')]);
+      const members = await this.#members(request);
+      const { ZipFile } = (await import('yazl')).default;
       const archive = new Archive(new ZipFile(), this.paths, request.snapshot);
       return {
         name: `${memberName('', request.path.at(-1) ?? 'files')}.zip`,

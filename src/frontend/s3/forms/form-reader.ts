@@ -30,7 +30,7 @@ export class FormReader implements Source {
 
   /** Reads up to the beginning of the file. @throws S3Error */
   static async open(source: Source, contentType: string, clock: Clock): Promise<FormReader> {
-    const { Busboy } = await import('@fastify/busboy');
+    const { Busboy } = (await import('@fastify/busboy')).default;
     let parser;
     try {
       // Some clients give every field a file name.

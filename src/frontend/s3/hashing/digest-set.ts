@@ -36,7 +36,7 @@ let loading: Promise<void> | undefined;
 export function prepare({ algorithms }: DigestPlan): Promise<void> | undefined {
   if (instances !== undefined || !(algorithms.includes('CRC32C') || algorithms.includes('CRC64NVME'))) return undefined;
   loading ??= (async () => {
-    const { createCRC32, createCRC64 } = await import('hash-wasm');
+    const { createCRC32, createCRC64 } = (await import('hash-wasm')).default;
     instances = { CRC32C: await createCRC32(CASTAGNOLI), CRC64NVME: await createCRC64(NVME) };
   })().finally(() => (loading = undefined));
   return loading;
