@@ -55,6 +55,13 @@ const bans: readonly Ban[] = [
     allowed: ['src/base/', 'src/cli/', 'src/web/ui/clock.ts'],
   },
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
+  { what: 'a netlink socket, which the systemd units forbid', pattern: /\bnetworkInterfaces\(/, allowed: [] },
+  {
+    // In the command's bundle, a CommonJS package that is loaded on demand has no other export.
+    what: 'a dynamic import of a package without ".default"',
+    pattern: /\bimport\('(?!\.|node:)[^']+'\)(?!\)\.default)/,
+    allowed: [],
+  },
   { what: 'console', pattern: /(?<![\w./'"`-]|the )console\.\w+\(/, allowed: [] },
   {
     // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed

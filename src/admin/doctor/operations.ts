@@ -1,9 +1,10 @@
 /** The operations that report what could still lose a pool's files, and that dismiss such a point. */
-import { hostname, networkInterfaces } from 'node:os';
+import { hostname } from 'node:os';
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { asOperatingError, orElse, refuse } from '../../base/errors.js';
+import { ownAddresses } from '../../base/net/own-addresses.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
@@ -77,10 +78,7 @@ async function findings(host: Host): Promise<Finding[]> {
     hosts: host.cluster && (host.cluster.shared?.outages().hosts ?? []),
     backupKeys,
     fleeting: await fleetingPlaces(host, status, addresses),
-    ownHosts: [
-      hostname().toLowerCase(),
-      ...Object.values(networkInterfaces()).flatMap((each = []) => each.map(({ address }) => address)),
-    ],
+    ownHosts: [hostname().toLowerCase(), ...(await ownAddresses())],
   });
 }
 
