@@ -209,13 +209,13 @@ await t.test('a source that serves no version leaves no gaps', { skip: longOnly 
 });
 
 await t.test('a version that a client has restored is neither removed nor covered', { skip: longOnly }, async (t) => {
-  const [id = ''] = ['one', 'two'].map((body) => old.put('restored', 'a', body));
-  await run('restored');
-  await pool.ostraka(['versions', join(pool.mountpoint, 'restored', 'a'), '--restore', id]);
-  old.put('restored', 'a', 'three');
+  const [id = ''] = ['one', 'two'].map((body) => old.put('revived', 'a', body));
+  await run('revived');
+  await pool.ostraka(['versions', join(pool.mountpoint, 'revived', 'a'), '--restore', id]);
+  old.put('revived', 'a', 'three');
   t.strictSame(
-    [names((await run('restored', '--delete')).problems), await read('restored', 'a')],
-    [['restored/a'], 'one'],
+    [names((await run('revived', '--delete')).problems), await read('revived', 'a')],
+    [['revived/a'], 'one'],
   );
 });
 
