@@ -70,8 +70,8 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'node:fs/promises': ['base', 'metadata/index', 'frontend', 'cluster', ...LOCAL],
   'node:child_process': ['pool/process', 'copies/backup', 'cluster/node', 'cluster/hosts', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/. hosts/ makes keys, and signs
-  // invitations.
-  'node:crypto': ['base', 'frontend', 'cluster/hosts'],
+  // invitations. packaging/ identifies a build.
+  'node:crypto': ['base', 'frontend', 'cluster/hosts', 'packaging'],
   '@grpc/grpc-js': ['cluster'],
   protobufjs: ['cluster'],
   commander: ['cli', 'packaging'],
