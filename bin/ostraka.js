@@ -7,6 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
+import { isatty } from 'node:tty';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const MAIN = 'dist/bundle/ostraka.js';
@@ -16,7 +17,7 @@ const BUILT_LAST = ['ostraka_fuse.node', 'ostraka-keeper', 'ostraka-waiter'];
 
 const USAGE = `Usage: ostraka build
 
-Compiles what this installation lacks, for the Node that runs the command.
+Compiles what this installation lacks, for the Node on the PATH.
 `;
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -30,8 +31,7 @@ function explain(cause, remedy) {
 /** Returns whether the build succeeded. Its output goes to standard error, because another verb may follow. */
 function build() {
   const script = has('native/setup.sh') ? 'native/setup.sh' : 'native/install.sh';
-  const env = { ...process.env, PATH: `${dirname(process.execPath)}:${process.env.PATH ?? '/usr/bin:/bin'}` };
-  const { status, error } = spawnSync('/bin/sh', [join(root, script)], { env, stdio: [0, 2, 2] });
+  const { status, error } = spawnSync('/bin/sh', [join(root, script)], { stdio: [0, 2, 2] });
   if (status === 0) return true;
   explain(error?.message ?? 'the build has failed', 'Correct the cause above, and run "ostraka build" again.');
   return false;
@@ -53,7 +53,7 @@ function runBuildVerb(args) {
 }
 
 function userWantsBuild() {
-  if (![process.stdin, process.stdout, process.stderr].every((stream) => stream.isTTY)) return false;
+  if (![0, 1, 2].every(isatty)) return false;
   process.stderr.write('Ostraka is installed, but not built yet. Build it now? This takes a few minutes. [Y/n] ');
   // The shell reads one line, and leaves further input to the verb.
   const { status, stdout } = spawnSync('/bin/sh', ['-c', 'read -r line && echo "$line"'], { stdio: [0, 'pipe', 2] });

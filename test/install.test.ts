@@ -9,12 +9,12 @@ import t from 'tap';
 import { builtPath, loadFailure, loadNative } from '../src/base/native/load-native.js';
 import { packageRoot } from '../src/base/package-root.js';
 import { shell } from './support/place.js';
-import { run } from './support/run.js';
+import { run, type RunResult } from './support/run.js';
 
 const scratch = await mkdtemp(join(tmpdir(), 'ostraka-install-'));
 t.teardown(() => rm(scratch, { recursive: true, force: true }));
 
-t.test('the tarball has the sources and the manual, and nothing that was built', async (t) => {
+t.test('an installation from a git URL gets the sources and the manual, and nothing that was built', async (t) => {
   const { stdout } = await run('npm', ['pack', '--dry-run', '--json'], { cwd: packageRoot });
   const files = (JSON.parse(stdout) as { files: { path: string }[] }[]).flatMap((pack) =>
     pack.files.map(({ path }) => path),
@@ -23,6 +23,7 @@ t.test('the tarball has the sources and the manual, and nothing that was built',
     'bin/ostraka.js',
     'binding.gyp',
     'src/cli/main.ts',
+    'src/packaging/bundle.ts',
     'native/io/binding.gyp',
     'docs/guides/recovery.md',
     'LICENSE',
@@ -78,18 +79,35 @@ t.test('a native module that cannot be loaded names the remedy', async (t) => {
     message: 'the system library libisal.so.0 is missing',
     hint: /libisal2 \(Debian\) or isa-l/,
   });
-  t.throws(() => loadNative(join(scratch, 'absent.node')), { message: /it was not built/, hint: /npm rebuild/ });
+  t.throws(() => loadNative(join(scratch, 'absent.node')), { message: /it was not built/, hint: /ostraka build/ });
   const otherNode = new Error('was compiled against a different Node.js version using NODE_MODULE_VERSION 115.');
   t.match(loadFailure('better-sqlite3', otherNode), {
     message: /built for another version of Node/,
-    hint: /npm rebuild/,
+    hint: /ostraka build/,
   });
 });
 
-t.test('the command says how to build a package that was installed without its scripts', async (t) => {
-  await mkdir(join(scratch, 'bin'));
-  await copyFile(join(packageRoot, 'bin/ostraka.js'), join(scratch, 'bin/ostraka.mjs'));
-  const { code, stderr } = await run(process.execPath, [join(scratch, 'bin/ostraka.mjs')], { mayFail: true });
-  t.equal(code, 1);
-  t.match(stderr, `Run "npm rebuild" in ${scratch}`);
+t.test('a command that npm has not built names the step, and offers it on a terminal', async (t) => {
+  const cwd = join(scratch, 'package');
+  for (const folder of ['bin', 'native', 'dist/bundle']) await mkdir(join(cwd, folder), { recursive: true });
+  await copyFile(join(packageRoot, 'bin/ostraka.js'), join(cwd, 'bin/ostraka.mjs'));
+  await writeFile(join(cwd, 'dist/bundle/ostraka.js'), 'console.log(`ran ${process.argv[2]}`);');
+  await writeFile(join(cwd, 'native/install.sh'), 'echo compiling');
+  const options = { cwd, mayFail: true };
+  const ostraka = (...args: string[]): Promise<RunResult> =>
+    run(process.execPath, ['bin/ostraka.mjs', ...args], options);
+  const answer = (line: string): Promise<RunResult> =>
+    shell('echo "$1" | script -qec "node bin/ostraka.mjs status" /dev/null', [line], options);
+
+  const stderr = `Run "ostraka build" as the owner of ${cwd}.`;
+  t.match(await ostraka('status'), { code: 1, stdout: /^$/, stderr });
+  t.match(await ostraka('--version'), { code: 0, stdout: 'ran --version', stderr });
+  t.match(await answer('n'), { code: 1, stdout: stderr });
+  t.match(await answer(''), { code: 0, stdout: /Build it now\?[^]*compiling\s+ran status/ });
+  t.has(await ostraka('build'), { code: 0, stdout: 'Ostraka is built.\n', stderr: 'compiling\n' });
+  t.match(await ostraka('build', 'photos'), { code: 2, stderr: /takes no arguments/ });
+
+  await writeFile(join(cwd, 'native/install.sh'), 'exit 3');
+  t.match(await ostraka('build'), { code: 1, stderr: /the build has failed/ });
+  t.match(await answer('y'), { code: 1, stdout: /the build has failed/ });
 });

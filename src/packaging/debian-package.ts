@@ -42,11 +42,7 @@ async function addCommandHelp(tree: Tree, program: Command, { date }: Release): 
   await tree.write('/usr/share/fish/vendor_completions.d/ostraka.fish', completionScript(program, 'fish'));
 }
 
-async function addDocuments(
-  tree: Tree,
-  { version, maintainer, date }: Release,
-  notices: string,
-): Promise<void> {
+async function addDocuments(tree: Tree, { version, maintainer, date }: Release, notices: string): Promise<void> {
   await tree.copy(join(packageRoot, 'README.md'), `${DOCUMENTS}/README.md`);
   await tree.copyFolder(join(packageRoot, 'docs'), `${DOCUMENTS}/docs`);
   await tree.writeCompressed(`${DOCUMENTS}/changelog`, await readFile(join(packageRoot, 'CHANGELOG.md'), 'utf8'));

@@ -65,7 +65,10 @@ export async function identifyNode(file: string): Promise<PackagedNode> {
 }
 
 /** Returns a warning unless the Node is an LTS release that is supported on that day. */
-export function supportWarning({ version, lts }: Pick<PackagedNode, 'version' | 'lts'>, today: Date): string | undefined {
+export function supportWarning(
+  { version, lts }: Pick<PackagedNode, 'version' | 'lts'>,
+  today: Date,
+): string | undefined {
   const end = END_OF_LIFE[parseInt(version)];
   if (lts && end !== undefined && today.toISOString().slice(0, 10) <= end) return undefined;
   let state: string;

@@ -1,5 +1,5 @@
 /** Tests how a build learns its commit, and the versions that the command and the Debian package show. */
-import { cp, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
@@ -13,7 +13,7 @@ t.teardown(() => rm(cwd, { recursive: true, force: true }));
 const sh = async (script: string): Promise<string> =>
   (await shell(script, [], { cwd, env: { PATH: process.env.PATH } })).stdout.trim();
 
-t.test('the commit is found in a checkout, in a tarball and in a git URL', async (t) => {
+t.test('the commit is found in a checkout and in a git URL', async (t) => {
   for (const folder of ['.', 'installed']) {
     await cp(join(packageRoot, 'native/commit.sh'), join(cwd, folder, 'native/commit.sh'));
   }
@@ -29,13 +29,11 @@ t.test('the commit is found in a checkout, in a tarball and in a git URL', async
     await sh(`npm_package_resolved=git+file:///source#${'ab'.repeat(20)} sh installed/native/commit.sh`),
     'abababab',
   );
-  t.equal(await sh('echo 0123abcd >installed/COMMIT; sh installed/native/commit.sh'), '0123abcd');
 });
 
 t.test('--version prints one word, with the commit if that is known', async (t) => {
   await writeFile(join(cwd, 'package.json'), JSON.stringify({ version: '1.2.3-dev', type: 'module' }));
   await shell('mkdir dist; cp -r "$1/dist/bundle" dist/', [packageRoot], { cwd });
-  await symlink(join(packageRoot, 'node_modules'), join(cwd, 'node_modules'));
   const version = async (): Promise<string> =>
     (await run(process.execPath, ['dist/bundle/ostraka.js', '--version'], { cwd })).stdout;
   t.equal(await version(), '1.2.3-dev\n');

@@ -24,7 +24,7 @@ export const BUILD_LIMIT_MS = 2_400_000;
 const SLIM = 'path-exclude /usr/share/doc/*\npath-include /usr/share/doc/*/copyright\npath-exclude /usr/share/man/*\n';
 
 export function lacksEngine(): Promise<string | false> {
-  return lacking('podman', 'runc', 'debootstrap', 'dpkg-shlibdeps');
+  return lacking('podman', 'runc', 'debootstrap', 'patchelf');
 }
 
 export class Engine {
@@ -126,10 +126,14 @@ export class Engine {
   async buildFromCheckout(): Promise<void> {
     const env = { ...process.env, NODE_OPTIONS: '', DPKG_DEB_COMPRESSOR_TYPE: 'none' };
     const limitMs = BUILD_LIMIT_MS;
-    await run(process.execPath, [join(packageRoot, 'dist/src/packaging/main.js'), '--out', this.at('package')], {
-      env,
-      limitMs,
-    });
+    await run(
+      process.execPath,
+      [join(packageRoot, 'dist/src/packaging/main.js'), '--only', 'deb', '--out', this.at('package')],
+      {
+        env,
+        limitMs,
+      },
+    );
     const options = [
       '--pull=never',
       '--network=host',

@@ -245,8 +245,8 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
       script,
     ]);
     t.match(stdout, /^1000\n\d{3}\n$/, 'a user other than root, no compiler, and certificate authorities');
-    const load = `cd /usr/lib/ostraka/current && ./node -e 'for (const name of process.argv.slice(1)) import(name)' "$@"`;
-    const late = ['@aws-sdk/client-s3', '@aws-sdk/credential-provider-ini', 'nodemailer'];
+    const loadAll = 'for (const file of process.argv.slice(1)) Object.values(require(file)).forEach((load) => load())';
+    const load = `cd /usr/lib/ostraka/current && ./node -e '${loadAll}' ./dist/bundle/*.cjs`;
     const loaded = engine.podman([
       'run',
       '--rm',
@@ -256,8 +256,6 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
       IMAGE,
       '-c',
       load,
-      'sh',
-      ...late,
     ]);
     await t.resolves(loaded, 'the libraries that are loaded only on demand are complete');
   });

@@ -1,87 +1,110 @@
 /**
- * Installs the package with npm outside the checkout, from a tarball and from a git URL, and uses the installed
- * command. It uses the Node and npm on the PATH, so running it with each supported version of Node tests that version.
+ * Installs the package with each supported npm outside the checkout, from a tarball and from a git URL, and uses the
+ * installed command.
  */
-import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import t from 'tap';
+import { existsSync } from 'node:fs';
+import { mkdir, readdir, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import t, { type Test } from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
+import { codeBlocks } from '../../support/code-blocks.js';
 import { lacking, shell } from '../../support/place.js';
 import { TestPool } from '../../support/pool.js';
+import { BUILD_ENV, LIMIT_MS, scratchFolder } from './builds.js';
 
-/** Without a network, both SQLite libraries are compiled too. */
-const INSTALL_LIMIT_MS = 25 * 60_000;
+/** The repository is made from the work tree, so that uncommitted changes are tested too. */
+const MAKE_SOURCES = `npm run tarball -- --pack-destination "$1"
+git ls-files -z --cached --others --exclude-standard . ':!test' | tar -c --null --ignore-failed-read -T - | tar -x -C "$2"
+cd "$2"; git init -q; git add -A; git -c user.name=test -c user.email=test@example.org commit -qm test`;
 
-const skip = await lacking('git', 'npm');
-const scratch = await mkdtemp(join(tmpdir(), 'ostraka-npm-'));
-t.teardown(() => rm(scratch, { recursive: true, force: true }));
+const USE_POOL = `pool=$1 mount=$2; shift 2
+ostraka init "$pool" --disk "$@" >&2
+ostraka mount "$pool" "$mount" >&2
+cp /bin/bash "$mount/copy"
+# This fails unless the console's files are installed.
+ostraka console enable "$pool" --listen 0 >&2
+ostraka scrub "$pool" --watch >&2
+ostraka unmount "$pool" >&2
+# The units of earlier releases name this file.
+node lib/node_modules/ostraka/dist/src/cli/main.js mount "$pool" "$mount" >&2
+cmp /bin/bash "$mount/copy"
+head -n 1 "$mount/.ostraka/health"
+ostraka unmount "$pool" >&2
+cd lib
+node -e 'for (const name of ["ostraka", "ostraka/client"]) import(name).then((it) => console.log(typeof it.AdminClient))'`;
 
-/** `npm test` passes its own settings in variables, and a user's shell has none of those. */
-const inherited =
-  /^(npm_(package|lifecycle|command|execpath|config_(local_prefix|prefix|global_prefix))|NODE_OPTIONS|TAP)/;
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !inherited.test(name)));
+const scratch = await scratchFolder(t);
+// All installations have one path, so that ccache recognises their files.
+const prefix = join(scratch, 'prefix');
+const clone = join(scratch, 'clone');
+const installed = join(prefix, 'lib/node_modules/ostraka');
 
-const sources = {
-  tarball: async (folder: string): Promise<string> => {
-    await shell('npm run tarball -- --pack-destination "$1"', [folder], { cwd: packageRoot, env });
-    return join(folder, (await readdir(folder))[0] ?? '');
-  },
-  // The repository is made from the work tree, so that uncommitted changes are tested too.
-  'git URL': async (folder: string): Promise<string> => {
-    await shell(
-      `git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$1"
-       cd "$1"; git init -q; git add -A; git -c user.name=test -c user.email=test@example.org commit -qm test`,
-      [folder],
-      { cwd: packageRoot },
-    );
-    return `git+file://${folder}`;
-  },
-};
-
-t.jobs = 2;
-for (const [name, make] of Object.entries(sources)) {
-  t.test(`npm install -g from a ${name} gives a command that works`, { skip, buffered: true }, async (t) => {
-    const home = await mkdtemp(join(scratch, 'user-'));
-    const source = join(home, 'source');
-    const prefix = join(home, 'prefix');
-    await mkdir(source);
-    const from = await make(source);
-    // node-gyp would download the headers for better-sqlite3, and the test must work without a network.
-    await shell('. "$3/native/node-headers.sh"; npm install -g --prefix "$1" "$2"', [prefix, from, packageRoot], {
-      cwd: home,
-      env,
-      limitMs: INSTALL_LIMIT_MS,
-    });
-    const commit = await shell('git rev-parse HEAD', [], { cwd: name === 'tarball' ? packageRoot : source });
-    await rm(source, { recursive: true });
-    t.match((await shell('"$1/bin/ostraka" --version', [prefix], { env })).stdout, `+${commit.stdout.slice(0, 8)}\n`);
-
-    // The program must not use what the libraries' own installers have built.
-    await shell('rm -rf "$1"/lib/node_modules/ostraka/node_modules/better-sqlite3*/build', [prefix]);
-    const encrypt = name === 'tarball';
-    const pool = await TestPool.create(t, { raw: true, encrypt });
-    const encryption = encrypt ? ['--encrypt', '--key-file', pool.keyFile, '--remember-key-file'] : [];
-    const { stdout } = await shell(
-      `export PATH=$1/bin:$PATH; pool=$2 mount=$3; shift 3
-       ostraka init "$pool" --disk "$@" >&2
-       ostraka mount "$pool" "$mount" >&2
-       cp "$(command -v node)" "$mount/copy"
-       # This fails unless the console's bundle and its libraries are installed.
-       ostraka console enable "$pool" --listen 0 >&2
-       ostraka scrub "$pool" --watch >&2
-       ostraka unmount "$pool" >&2
-       ostraka mount "$pool" "$mount" >&2
-       cmp "$(command -v node)" "$mount/copy"
-       head -n 1 "$mount/.ostraka/health"
-       ostraka unmount "$pool" >&2
-       readlink -f "$(command -v ostraka)"
-       ls -A "$mount"`,
-      [prefix, pool.name, pool.mountpoint, ...pool.disks, ...encryption],
-      { cwd: home, env: { ...pool.env, NODE_OPTIONS: '' }, limitMs: 300_000 },
-    );
-    t.equal(stdout, `good\n${prefix}/lib/node_modules/ostraka/bin/ostraka.js\n`);
-    const plain = await shell('grep -rl "SQLite format 3" "$@" || true', pool.disks);
-    t.equal(plain.stdout === '', encrypt, 'only a plain pool has a readable index');
-  });
+/** Returns the environment of a user who has this npm. */
+async function withNpm(major: number): Promise<NodeJS.ProcessEnv> {
+  const folder = join(scratch, `npm-${major}`);
+  const options = { cwd: scratch, env: BUILD_ENV, limitMs: LIMIT_MS };
+  let nodePrefix = dirname(dirname(process.execPath));
+  // npm 12 does not run on Node 20.
+  if (major >= 12) {
+    nodePrefix = join(scratch, 'node');
+    await shell('micromamba create -y -q -p "$1" --override-channels -c conda-forge nodejs=24', [nodePrefix], options);
+  }
+  await shell('npm install -g --prefix "$1" "npm@$2"', [folder, String(major)], options);
+  return {
+    ...BUILD_ENV,
+    PATH: `${prefix}/bin:${folder}/bin:/usr/lib/ccache:${nodePrefix}/bin:${process.env.PATH ?? ''}`,
+    CXXFLAGS: '-O0',
+    npm_config_prefix: prefix,
+    // node-gyp would download the headers.
+    npm_config_nodedir: nodePrefix,
+    npm_config_audit: 'false',
+    npm_config_update_notifier: 'false',
+  };
 }
+
+async function usePool(t: Test, { PATH }: NodeJS.ProcessEnv, encrypt: boolean): Promise<void> {
+  const pool = await TestPool.create(t, { raw: true, encrypt });
+  const encryption = encrypt ? ['--encrypt', '--key-file', pool.keyFile, '--remember-key-file'] : [];
+  const options = { cwd: prefix, env: { ...pool.env, NODE_OPTIONS: '', PATH }, limitMs: LIMIT_MS };
+  const { stdout } = await shell(USE_POOL, [pool.name, pool.mountpoint, ...pool.disks, ...encryption], options);
+  t.equal(stdout, 'good\nfunction\nfunction\n');
+  const plain = await shell('grep -rl "SQLite format 3" "$@" || true', pool.disks);
+  t.equal(plain.stdout === '', encrypt, 'only a plain pool has a readable index');
+}
+
+t.test('npm install -g', { skip: await lacking('git', 'npm', 'ccache') }, async (t) => {
+  await mkdir(clone);
+  await shell(MAKE_SOURCES, [scratch, clone], { cwd: packageRoot, env: BUILD_ENV, limitMs: LIMIT_MS });
+  const commit = (await shell('sh native/commit.sh', [], { cwd: packageRoot })).stdout;
+  const [, , fromGit = ''] = await codeBlocks('docs/start/install.md', 'With npm', 'sh');
+
+  for (const major of [12, 11, 10]) {
+    const skip = major >= 12 && (await lacking('micromamba'));
+    await t.test(`with npm ${major}`, { skip }, async (t) => {
+      const env = await withNpm(major);
+      const sh = async (script: string, cwd = scratch): Promise<string> =>
+        (await shell(`exec 2>&1; ${script}`, [], { cwd, env, limitMs: LIMIT_MS })).stdout;
+      t.equal(parseInt(await sh('npm --version')), major);
+
+      await t.test('from the tarball', async (t) => {
+        await rm(prefix, { recursive: true, force: true });
+        await sh('npm install -g ./ostraka-*.tgz');
+        if (major >= 12) {
+          t.match(await sh('! ostraka status'), /Run "ostraka build"/);
+          await sh('ostraka build');
+        }
+        t.equal(await sh('ostraka build'), 'Ostraka is built.\n', 'nothing is compiled twice');
+        t.match(await sh('ostraka --version'), `+${commit}`);
+        t.notMatch((await readdir(join(installed, 'node_modules'))).join(), /typescript|esbuild/);
+        await usePool(t, env, true);
+      });
+
+      await t.test('from a git URL', async (t) => {
+        await rm(prefix, { recursive: true, force: true });
+        await sh(fromGit, clone);
+        t.notOk(existsSync(join(installed, 'node_modules/typescript')));
+        await usePool(t, env, false);
+      });
+    });
+  }
+});

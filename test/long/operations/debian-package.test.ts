@@ -32,7 +32,7 @@ async function buildPackages(place: Place): Promise<void> {
   const options = { env: { ...process.env, DPKG_DEB_COMPRESSOR_TYPE: 'none' }, limitMs: LIMIT_MS };
   const built = await run(
     process.execPath,
-    [join(packageRoot, 'dist/src/packaging/main.js'), '--out', place.root],
+    [join(packageRoot, 'dist/src/packaging/main.js'), '--only', 'deb', '--out', place.root],
     options,
   );
   await run('mv', [built.stdout.trim(), place.at('first.deb')]);
@@ -44,7 +44,7 @@ async function buildPackages(place: Place): Promise<void> {
     place.at('next/DEBIAN/control'),
     place.at('next/DEBIAN/postinst'),
   ]);
-  const main = place.at('next/usr/lib/ostraka/files/dist/src/daemon/main.js');
+  const main = place.at('next/usr/lib/ostraka/files/dist/bundle/daemon.js');
   await writeFile(main, MARK_DAEMON + (await readFile(main, 'utf8')));
   await run('dpkg-deb', ['--root-owner-group', '--build', place.at('next'), place.at('next.deb')], options);
 }
@@ -113,7 +113,7 @@ t.test('the Debian package', { skip }, async (t) => {
     await machine.sh('dpkg -i /packages/first.deb');
     const files = (await machine.sh('dpkg -L ostraka')).split('\n');
     t.same(
-      files.filter((path) => /\.(o|a|ts|map|cc|h|gyp|mk)$|\/(typescript|tap|packaging|obj\.target)$/.test(path)),
+      files.filter((path) => /\.(o|a|ts|cc|h|gyp|mk)$|\/(node_modules|packaging|obj\.target)$/.test(path)),
       [],
     );
     for (const name of [
