@@ -7,6 +7,8 @@ import ts from 'typescript';
 import { readSources, type Source } from './support/sources.js';
 
 const FILE_LINES_MAX = 1000;
+/** It only names libraries. */
+const BUNDLER = 'packaging/bundle.ts';
 const FUNCTION_LINES_MAX = 200;
 /** Prettier wraps no comments. */
 const WIDE_COMMENT = /^(?= *(\/\/|\/?\*|# ))(?!.*eslint-disable).{121}/mu;
@@ -141,8 +143,8 @@ const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
     'cluster/routing/transfer-workers.ts',
   ],
   // These libraries get their agents or their trust from src/base/net/.
-  [/new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/, 'data/disk/s3/s3-client.ts', 'data/disk/s3/credentials.ts'],
-  [/ChannelCredentials|'@nats-io\/transport/, 'cluster/etcd/endpoint.ts', 'copies/targets/nats.ts'],
+  [/new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/, 'data/disk/s3/s3-client.ts', 'data/disk/s3/credentials.ts', BUNDLER],
+  [/ChannelCredentials|'@nats-io\/transport/, 'cluster/etcd/endpoint.ts', 'copies/targets/nats.ts', BUNDLER],
 ];
 
 function opensConnection({ path, text }: Source): boolean {
