@@ -44,7 +44,7 @@ const ESSENTIAL = new Set(['docs', 'layers', 'tidy', 'data/storage/simulated', '
  * all the same.
  */
 const NEEDS = {
-  service: /\/container\.js'|systemd-analyze/,
+  service: /^test\/long\/journey\/|\/container\.js'|systemd-analyze/,
   backup: /^test\/long\/(backups|targets)\/|\/sshd\.js'|'minio'|\brestic\b/,
   clients: /^test\/long\/targets\/|[sS]3Program\((?!'minio')/,
   servers: /^test\/long\/servers\//,
