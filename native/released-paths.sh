@@ -29,6 +29,10 @@ forward admin/backups/key-thread key-thread
 forward monitoring/alerts/smtp smtp
 provide base/async/limit-imports ''
 
+# A daemon passes its listening sockets only to a successor that has this file (src/pool/process/kept-listeners.ts).
+provide process/kept-listeners ''
+provide ../process/kept-listeners ''
+
 # These modules would bring a second copy of the engine into that daemon, so they ask for a restart instead.
 needs_restart="
   admin/access/policy-test admin/access/share admin/accounts/minio-archive admin/accounts/minio-import

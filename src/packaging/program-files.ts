@@ -41,7 +41,9 @@ exec "$root/node" ${args.map((word) => `"${word}"`).join(' ')} "$@"
 async function addScripts(tree: Tree): Promise<void> {
   const manifest = { name: 'ostraka', version: await packageVersion(), type: 'module' };
   await tree.write('package.json', `${JSON.stringify(manifest)}\n`);
-  for (const folder of ['dist/bundle', 'dist/web']) await tree.copyFolder(join(packageRoot, folder), folder);
+  for (const folder of ['dist/bundle', 'dist/process', 'dist/web']) {
+    await tree.copyFolder(join(packageRoot, folder), folder);
+  }
   await tree.write('ostraka', launcher(['$root/dist/bundle/ostraka.js']), 0o755);
   // During a downgrade, /usr/bin/ostraka of 0.4.0 or earlier runs this file.
   await tree.write('dist/src/cli/main.js', "import '../../bundle/ostraka.js';\n");

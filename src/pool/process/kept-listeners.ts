@@ -17,8 +17,9 @@ const listSchema = v.pipe(
 );
 
 /**
- * Returns true if the daemon that a command starts has this module. One of release 0.2.0 does not, and would keep an
- * inherited socket open without ever accepting from it.
+ * Returns true if the daemon that a command starts takes sockets over. One of release 0.2.0 does not, and would
+ * keep an inherited socket open without ever accepting from it. The daemons of releases look for the same file, so
+ * native/released-paths.sh keeps an empty one in this place.
  */
 export function takesListeners(command: readonly string[]): boolean {
   return existsSync(join(command.at(-1) ?? '', '../../process/kept-listeners.js'));
