@@ -293,6 +293,11 @@ function serviceText(options: UnitOptions): string {
     '# The daemon replaces an S3 worker that the kernel has killed for lack of memory. By default, systemd would stop the service.',
     'OOMPolicy=continue',
     hardening(user, true),
+    !user &&
+      mountpoint !== undefined && [
+        '# Needed to see in /proc whether a program reads or writes, which some requests of the kernel do not say.',
+        'CapabilityBoundingSet=CAP_SYS_PTRACE',
+      ],
     '',
     '[Install]',
     `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,
