@@ -34,6 +34,9 @@ const HIERARCHIES = ['/sys/fs/cgroup/systemd', '/sys/fs/cgroup/unified', '/sys/f
 const GROUP = `ostraka-test-${process.pid}`;
 const BOOT_LIMIT_MS = 300_000;
 
+/** The drop-in for a scrub's service, whose command would not start at idle priority on a busy machine. */
+export const NORMAL_PRIORITY = '[Service]\nNice=0\nCPUSchedulingPolicy=other\nIOSchedulingClass=best-effort\n';
+
 async function isFile(path: string): Promise<boolean> {
   return access(path).then(
     () => true,

@@ -85,7 +85,7 @@ t.test('GET status answers what status --json prints', async (t) => {
 });
 
 t.test('the answers about disks are as the table declares them', async (t) => {
-  await changeDisks(checking(t), rig.pool);
+  await changeDisks(checking(t), rig.pool.root);
 });
 
 t.test('few operations were left out', async (t) => {

@@ -8,7 +8,7 @@ import type { AdminClient } from '../../../src/admin/http/client.js';
 import type { InputOf } from '../../../src/admin/operations.js';
 import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
-import { type TestPool, until } from '../../support/pool.js';
+import { until } from '../../support/pool.js';
 import { archiveOf } from '../accounts/minio-archive.js';
 import { deriveSlotKey } from '../../../src/base/crypto/key-slots.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
@@ -30,7 +30,7 @@ export async function runJob(call: Call, kind: string, options: InputOf<'job'>['
   await until(
     `${kind} ends`,
     async () => (await call('job', { kind, action: 'status' })).job.finishedAt !== null,
-    60_000,
+    300_000,
     20,
   );
 }
@@ -316,15 +316,17 @@ export async function tour(call: Call): Promise<void> {
   for (const part of [accounts, objects, files, backups, service]) await part(call);
 }
 
-export async function changeDisks(call: Call, { root }: TestPool): Promise<void> {
+/** @param ownRoot the path by which this process reaches the directory that the daemon calls `root` */
+export async function changeDisks(call: Call, root: string, ownRoot = root): Promise<void> {
   const added = join(root, 'added');
   const replacement = join(root, 'replacement');
-  await Promise.all([mkdir(added), mkdir(replacement)]);
+  for (const name of ['added', 'replacement']) await mkdir(join(ownRoot, name));
   await call('disk-preview', { directory: added });
   await call('disk-add', { directory: added });
   await call('class-group', { group: 'new', disks: [added] });
   await call('index-place', { group: '' });
   await call('disk-clear', { disk: added });
+  await call('disk-smart-type', { disk: added, type: 'auto' });
   await call('offline', { disk: added });
   await call('status', {});
   await call('online', { disk: added });
