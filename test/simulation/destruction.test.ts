@@ -3,6 +3,7 @@ import t from 'tap';
 import { bySoak, byTier } from '../support/tier.js';
 import { Destruction } from './destruction.js';
 
+// Seed 12 cuts the power while a repair is not yet durable.
 const [first = 1, last = first] = (process.env.OSTRAKA_SEEDS ?? byTier('2-3', bySoak('1-12', '1-24')))
   .split('-')
   .map(Number);

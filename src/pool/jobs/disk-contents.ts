@@ -6,7 +6,7 @@
  */
 import { within } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { type CodeContent, CodeTally } from '../../engine/durability/survey/code-tally.js';
@@ -35,6 +35,8 @@ export interface CountedContents {
   /** Seconds since 1970. */
   readonly countedAt: number;
 }
+
+export const MOVING_JOBS = ['convert', 'heal', 'drain', 'rebalance', 'compact'];
 
 /** Aborts a count when the pool closes. It is not a failure. */
 class Stopped extends Error {}
@@ -75,7 +77,7 @@ export class DiskContents {
 
   /** Call it before anything is written. */
   follow(locations: Pick<Locations, 'onPlaced'>, jobs: Pick<JobRunner, 'history'>): void {
-    this.#lastMoves = () => ['convert', 'heal', 'drain', 'rebalance', 'compact'].map((kind) => jobs.history(kind)[0]);
+    this.#lastMoves = () => MOVING_JOBS.map((kind) => jobs.history(kind)[0]);
     locations.onPlaced = (location, isBorrowed) => {
       for (const tally of this.#placed) tally.add(location, [], isBorrowed);
     };
@@ -106,6 +108,11 @@ export class DiskContents {
       else await within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#counting);
     }
     return this.#withPlaced;
+  }
+
+  /** Waits a limited time until what was counted is durable. The health report tells of an index that cannot sync. */
+  async settle(): Promise<void> {
+    await within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#index.durable().catch(ignoreFailure));
   }
 
   /** The latest count, if it has taken so long that a partition's next leader should not repeat it. */

@@ -4,6 +4,7 @@ import { formatCode } from '../../../base/values/code.js';
 import { formatCompression } from '../../../base/values/compression.js';
 import { isActive } from '../../../engine/durability/jobs/progress.js';
 import type { ClassRow } from '../../../metadata/index/schema/class-rows.js';
+import { MOVING_JOBS } from '../../../pool/jobs/disk-contents.js';
 import { describeNeed, disksOfClass, usesDisk } from '../../../pool/members/class-disks.js';
 import { indexGroup } from '../../../pool/members/index-protection.js';
 import type { Pool } from '../../../pool/pool.js';
@@ -32,6 +33,9 @@ export async function reportClasses(
   const { classes, space, loans, metadataStore } = pool.namespace;
   const { defined } = classes;
   const queue = await awaiting(pool);
+  // The figures must not rest on repairs that a power cut could still undo (I7).
+  const isMoving = MOVING_JOBS.some((kind) => pool.jobs.isActive(kind));
+  if (isMoving) await pool.contents.settle();
   const borrowedLack = metadataStore.features.has('loans')
     ? await resultWithin(PROBE_WAIT_MS, loans.losses.lackOfBorrowed())
     : 0;

@@ -141,6 +141,7 @@ export class Rebalance implements JobKind {
         await this.#moveAll(context, levels, moved);
       }
       if (moved.shards > earlier) continue;
+      if (moved.shards > 0) await this.#options.namespace.metadataStore.index.durable();
       progress.message = null;
       const all = levels
         .numbers()
