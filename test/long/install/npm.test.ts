@@ -49,10 +49,10 @@ async function withNpm(major: number): Promise<NodeJS.ProcessEnv> {
     nodePrefix = join(scratch, 'node');
     await shell('micromamba create -y -q -p "$1" --override-channels -c conda-forge nodejs=24', [nodePrefix], options);
   }
-  await shell('npm install -g --prefix "$1" "npm@$2"', [folder, String(major)], options);
+  await shell('npm install --prefix "$1" "npm@$2"', [folder, String(major)], options);
   return {
     ...BUILD_ENV,
-    PATH: `${prefix}/bin:${folder}/bin:/usr/lib/ccache:${nodePrefix}/bin:${process.env.PATH ?? ''}`,
+    PATH: `${prefix}/bin:${folder}/node_modules/.bin:/usr/lib/ccache:${nodePrefix}/bin:${process.env.PATH ?? ''}`,
     CXXFLAGS: '-O0',
     npm_config_prefix: prefix,
     // node-gyp would download the headers.
