@@ -3,6 +3,7 @@
  * changing keys.
  */
 import t from 'tap';
+import { bundlePath } from '../../src/base/entry-points.js';
 import { randomBytes } from 'node:crypto';
 import { chmod, mkdir, readdir, readFile, readlink, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -126,7 +127,7 @@ t.test('a missing, wrong or unusable key changes nothing', { skip: longOnly }, a
   });
   t.equal(await allFiles(pool), before);
 
-  const daemon = [process.execPath, mainProgram.replace('cli/main', 'daemon/main'), name, '', '', 'check'];
+  const daemon = [process.execPath, bundlePath('daemon'), name, '', '', 'check'];
   const inherited = await run(
     'sh',
     ['-c', 'head -c 32 "$0" >"$0.32"; OSTRAKA_KEY_FD=5 "$@" 5<"$0.32"', wrong, ...daemon],

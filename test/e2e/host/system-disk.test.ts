@@ -9,14 +9,17 @@ import { shell } from '../../support/place.js';
 import { exists, TestPool } from '../../support/pool.js';
 import { byTier, longOnly } from '../../support/tier.js';
 
+/** The keeper exits a moment after its daemon, and has the log open until then. */
+const READ_ONLY = 'for n in {1..100}; do mount -o remount,ro "$PWD" && exit; sleep 0.1; done; exit 1';
+
 /** Each runs on the system disk. Without its working replica, the pool is as after a reboot. */
 const faults = {
   'out of inodes': 'rm -r state/working state/*.log; for n in {1..200}; do : >$n || break; done',
   full: 'rm state/working/*/*/*; cat /dev/zero >filler || true',
   'full, without a reboot': 'cat /dev/zero >filler || true',
   'read-only':
-    'for f in state/working/*/*/*.sqlite; do mv $f ${f%/*}/working-earlier.sqlite; done; mount -o remount,ro "$PWD"',
-  'read-only, without a reboot': 'mount -o remount,ro "$PWD"',
+    `for f in state/working/*/*/*.sqlite; do mv $f \${f%/*}/working-earlier.sqlite; done; ${READ_ONLY}`,
+  'read-only, without a reboot': READ_ONLY,
 };
 
 for (const [index, [name, fault]] of Object.entries(faults).entries()) {
