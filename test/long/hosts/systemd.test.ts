@@ -56,9 +56,11 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
     await ostraka(host, 'join', 'big', '--invite-file', '/etc/ostraka/big.host/invitation', ...options(host));
   }
   await healthy();
-  for (const service of [/bin\/etcd --name=h1/, /main\.js big-store /, /main\.js big /]) {
+  for (const service of [/bin\/etcd --name=h1/, /daemon\.js big-store /, /daemon\.js big /]) {
     t.match(await processes(), service);
   }
+  const doctor = await container.run([process.execPath, mainProgram, 'doctor', 'big', '--json'], { mayFail: true });
+  t.match(doctor.stdout, /"points"/, "doctor works under the host's restrictions");
   t.same((await run('systemd-analyze', 'verify', UNIT)).stderr, '');
 
   const etcd = await etcdPid();
@@ -70,7 +72,7 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   t.equal(await etcdPid(), etcd, 'which adopts etcd');
 
   await ostraka(1, 'stop', 'big');
-  t.notMatch(await processes(), /bin\/etcd --name|main\.js big/, 'a stop leaves nothing running');
+  t.notMatch(await processes(), /bin\/etcd --name|daemon\.js big/, 'a stop leaves nothing running');
   await ostraka(1, 'start', 'big');
   await container.powerOff();
   t.match(await readFile(container.file('/var/lib/ostraka/big.log'), 'utf8'), /the node has stopped/);

@@ -12,7 +12,7 @@ import type { StatusReport } from '../../../src/admin/monitoring/api/status-repo
 import { credentialsFile, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { cannotBoot, Container } from '../../support/container.js';
+import { cannotBoot, Container, NORMAL_PRIORITY } from '../../support/container.js';
 import { mainProgram, until, type Teardown } from '../../support/pool.js';
 import { freePort } from '../../support/ports.js';
 
@@ -108,8 +108,7 @@ t.test('a node as a service', { skip, timeout: 1_100_000 }, async (t) => {
     `/etc/systemd/system/${TIMER}.d/test.conf`,
     '[Timer]\nOnActiveSec=1s\nRandomizedDelaySec=0\nAccuracySec=100ms\n',
   );
-  // At idle priority, the scrub's command would not start on a busy machine.
-  await container.write(`/etc/systemd/system/${SCRUB}.d/test.conf`, '[Service]\nNice=0\nCPUSchedulingPolicy=other\n');
+  await container.write(`/etc/systemd/system/${SCRUB}.d/test.conf`, NORMAL_PRIORITY);
   await systemctl('daemon-reload');
   await systemctl('restart', TIMER);
   await shows(SCRUB, 'InactiveEnterTimestampMonotonic', /^[1-9]/);

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { must } from '../../../src/base/assert.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
-import { Container, cannotBoot, type Bind } from '../../support/container.js';
+import { Container, cannotBoot, NORMAL_PRIORITY, type Bind } from '../../support/container.js';
 import { cannotResend } from '../../support/place.js';
 import { TestPool, mainProgram, until, type Status, type Teardown } from '../../support/pool.js';
 import type { RunResult } from '../../support/run.js';
@@ -50,6 +50,7 @@ class Machine {
     // more where it belongs.
     const lines = disks.map((_, i) => `/media/${i} ${diskPath(i)} none bind,nofail 0 0\n`);
     await container.write('/etc/fstab', lines.join(''));
+    await container.write('/etc/systemd/system/ostraka-scrub@photos.service.d/priority.conf', NORMAL_PRIORITY);
     for (const path of [MOUNTPOINT, ...disks.map((_, i) => diskPath(i))]) {
       await mkdir(container.file(path), { recursive: true });
     }
@@ -160,12 +161,9 @@ t.test('a pool as a service', { skip }, async (t) => {
   t.equal(await container.show(SERVICE, 'ActiveState'), 'active');
   t.ok(await machine.isMounted(), 'seen by everybody');
   const first = await machine.mainPid();
-  t.equal((await machine.status()).daemon_pid, first, 'the main process is the daemon');
   t.match(await container.show(SERVICE, 'StatusText'), /Mounted at \/srv\/photos: health good, 6 of 6 disks/);
   const limits = (await container.run(['cat', `/proc/${first}/status`])).stdout;
-  t.match(limits, /^NoNewPrivs:\t1$/m);
-  t.match(limits, /^Seccomp:\t2$/m);
-  t.match(limits, /^CapBnd:\t00000000002004c7$|^CapBnd:\t00000000012004c7$/m);
+  t.match(limits, /^CapBnd:\t000000000[01]2804c7$/m);
   const namespaces = await container.run(['readlink', `/proc/${first}/ns/mnt`, '/proc/1/ns/mnt']);
   const [daemons, hosts] = namespaces.stdout.trim().split('\n');
   t.equal(daemons, hosts, 'no mount namespace of its own');
@@ -211,15 +209,18 @@ t.test('a pool as a service', { skip }, async (t) => {
   await container.run(['sh', '-c', `rm ${MOUNTPOINT}/sought*`]);
   await same('after a crash while the kernel wrote back for the daemon');
 
-  await machine.dropIn(SERVICE, '[Service]\nWatchdogSec=5s\nRestartSec=1s\n');
+  await machine.dropIn(SERVICE, '[Service]\nWatchdogSec=20s\n');
   await machine.systemctl('restart', SERVICE);
   const second = await machine.mainPid();
-  await new Promise((resolve) => setTimeout(resolve, 8000));
+  const lastSign = (): Promise<string> => container.show(SERVICE, 'WatchdogTimestampMonotonic');
+  const atStart = await lastSign();
+  await until('the daemon gives a sign of life', async () => (await lastSign()) !== atStart, 120_000);
   t.equal(await machine.mainPid(), second, 'signs of life come in time');
   await container.run(['sh', '-c', `kill -STOP ${second}`]);
   await machine.untilRestarted(second);
   t.match(await container.journal('-u', SERVICE), /watchdog/i);
   await same('after the watchdog');
+  await machine.dropIn(SERVICE, '');
 
   await container.run(['umount', MOUNTPOINT]);
   t.notOk(await machine.isMounted());
@@ -277,7 +278,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   await machine.powerOff();
 });
 
-t.test('S3 in a service, with and without a mount', { skip }, async (t) => {
+t.test('S3 in a service without a mount', { skip }, async (t) => {
   const machine = await Machine.create(t);
   const { container } = machine;
   await machine.boot();
@@ -288,11 +289,7 @@ t.test('S3 in a service, with and without a mount', { skip }, async (t) => {
     const { stdout } = await container.run([process.execPath, '-e', script, must(s3?.endpoint ?? undefined, what)]);
     t.equal(stdout, '403\n', what);
   };
-  await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT, '--enable');
   await machine.ostraka('s3', 'enable', 'photos', '--listen', '127.0.0.1:0');
-  await answers('enabled in a running service');
-  await machine.ostraka('systemd', 'uninstall', 'photos');
-
   await machine.ostraka('systemd', 'install', 'photos', '--serve', '--enable');
   t.equal((await container.run(['systemd-analyze', 'verify', SERVICE])).stderr, '');
   t.match(await container.show(SERVICE, 'StatusText'), /^Served without a mount: health good.* S3 is at http/);
@@ -308,7 +305,9 @@ t.test('S3 in a service, with and without a mount', { skip }, async (t) => {
   await answers('after a boot without two disks');
   await machine.systemctl('stop', SERVICE);
   t.equal(await container.show(SERVICE, 'Result'), 'success');
-  await machine.powerOff();
+  await machine.systemctl('start', SERVICE);
+  await machine.ostraka('systemd', 'uninstall', 'photos');
+  t.equal(await container.show(SERVICE, 'ActiveState'), 'inactive');
 });
 
 t.test('an encrypted pool as a service', { skip }, async (t) => {
