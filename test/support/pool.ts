@@ -270,7 +270,7 @@ export class TestPool {
     const found: number[] = [];
     for (const pid of await pidsOf([this.root])) {
       const commandLine = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
-      if (/daemon\/main\.js|^ostraka /.test(commandLine)) {
+      if (/daemon(\/main)?\.js|^ostraka /.test(commandLine)) {
         found.push(pid);
       }
     }

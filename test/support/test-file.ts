@@ -57,7 +57,6 @@ const UNAVOIDABLE = [
   /^needs systemd-analyze$/,
   /knows no immutable files$/,
   /^other users cannot run this checkout$/,
-  /^systemd-nspawn does not work here/,
   /^this checkout does not have commit/,
 ];
 
