@@ -45,8 +45,11 @@ class NativeDisk implements Disk {
     return this.native.list(path);
   }
 
-  makeDirectory(path: string): Promise<void> {
-    return this.native.makeDirectory(path);
+  /** A disk that was emptied since the last probe stays empty, so that it can take its own place as a new disk. */
+  async makeDirectory(path: string): Promise<void> {
+    const names = await this.native.list('');
+    if (this.identityFile !== undefined && !names.includes(this.identityFile)) await this.#verify();
+    await this.native.makeDirectory(path);
   }
 
   syncDirectory(path: string): Promise<void> {

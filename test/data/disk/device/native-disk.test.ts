@@ -131,6 +131,18 @@ void t.test('a probe sees another disk under the same path', async (t) => {
   await disk.close();
 });
 
+void t.test('a disk that was emptied gets no new directory', async (t) => {
+  const path = directoryOf(t);
+  writeFileSync(join(path, 'identity'), id);
+  const identify = async () => readFileSync(join(path, 'identity'), 'utf8') as Uuid;
+  const disk = await openNativeDisk(path, identify, { identityFile: 'identity' });
+  await disk.makeDirectory('before');
+  for (const name of await disk.list('')) rmSync(join(path, name), { recursive: true });
+  await t.rejects(disk.makeDirectory('after'), { code: 'ENOENT' });
+  t.same(await disk.list(''), []);
+  await disk.close();
+});
+
 void t.test('no way out of the directory', async (t) => {
   const path = directoryOf(t);
   const directory = await opened(t, path);
