@@ -143,7 +143,12 @@ const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
     'cluster/routing/transfer-workers.ts',
   ],
   // These libraries get their agents or their trust from src/base/net/.
-  [/new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/, 'data/disk/s3/s3-client.ts', 'data/disk/s3/credentials.ts', BUNDLER],
+  [
+    /new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/,
+    'data/disk/s3/s3-client.ts',
+    'data/disk/s3/credentials.ts',
+    BUNDLER,
+  ],
   [/ChannelCredentials|'@nats-io\/transport/, 'cluster/etcd/endpoint.ts', 'copies/targets/nats.ts', BUNDLER],
 ];
 

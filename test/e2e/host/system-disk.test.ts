@@ -17,8 +17,7 @@ const faults = {
   'out of inodes': 'rm -r state/working state/*.log; for n in {1..200}; do : >$n || break; done',
   full: 'rm state/working/*/*/*; cat /dev/zero >filler || true',
   'full, without a reboot': 'cat /dev/zero >filler || true',
-  'read-only':
-    `for f in state/working/*/*/*.sqlite; do mv $f \${f%/*}/working-earlier.sqlite; done; ${READ_ONLY}`,
+  'read-only': `for f in state/working/*/*/*.sqlite; do mv $f \${f%/*}/working-earlier.sqlite; done; ${READ_ONLY}`,
   'read-only, without a reboot': READ_ONLY,
 };
 

@@ -196,7 +196,9 @@ t.test('a device type follows its disk through a restart and to another device n
     const types = await readSmartTypes(index);
     return new HardwareWatch({ state, diskSet, asksSmart: true, types, signal }, { sysfs: root, udev: root });
   };
-  const [sda, sdb, raid] = [253 * 256, 8 * 256 + 16, 9 * 256];
+  const sda = 253 * 256;
+  const sdb = 8 * 256 + 16;
+  const raid = 9 * 256;
 
   const first = await boot({ a: sda, b: sdb });
   await first.useTypes(await storeSmartType(index, ['a', 'b'], 'a', 'sat,12'), 'a');
