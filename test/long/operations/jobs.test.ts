@@ -83,10 +83,11 @@ t.test('a scrub goes on after kill -9, where it was', async (t) => {
   await pool.mount();
   await randomFile(pool.at('big'), 96 * 1024 ** 2);
   await pool.ostraka(['sync', pool.name]);
-  await pool.ostraka(['scrub', pool.name, '--rate', '12M']);
+  // At this rate, the scrub outlasts the following commands on a busy machine too.
+  await pool.ostraka(['scrub', pool.name, '--rate', '2M']);
   await pool.ostraka(['scrub', pool.name, '--priority', 'high', '--within', '2h']);
   const status = (): Promise<JobJson> => json(pool, 'scrub', '--status');
-  await until('some of it is read', async () => (await status()).job.done_bytes > 80 * 1024 ** 2, 60_000, 100);
+  await until('some of it is read', async () => (await status()).job.done_bytes > 80 * 1024 ** 2, 180_000);
   await pool.kill9();
   await pool.mount();
   await until('it runs again', async () => (await status()).job.state === 'running');
