@@ -323,6 +323,7 @@ await t.test('an emptied disk is no loss for a class that fits, although a wider
     counted,
     damaged,
     borrowedLack: 0,
+    isDurable: true,
     isConverting: false,
   });
   const weakest = scene.pool.namespace.classes.defined.all().map((row) => survival.weakestOf(row));

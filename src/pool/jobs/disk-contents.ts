@@ -6,7 +6,7 @@
  */
 import { within } from '../../base/async/waiting.js';
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, orElse } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { type CodeContent, CodeTally } from '../../engine/durability/survey/code-tally.js';
@@ -110,9 +110,10 @@ export class DiskContents {
     return this.#withPlaced;
   }
 
-  /** Waits a limited time until what was counted is durable. The health report tells of an index that cannot sync. */
-  async settle(): Promise<void> {
-    await within(this.#clock, DISK_CONTENTS_WAIT_MS, this.#index.durable().catch(ignoreFailure));
+  /** Waits a limited time until what was counted is durable, and returns whether it is. */
+  async settle(): Promise<boolean> {
+    const synced = this.#index.durable().then(() => true, orElse(false));
+    return (await within(this.#clock, DISK_CONTENTS_WAIT_MS, synced)) ?? false;
   }
 
   /** The latest count, if it has taken so long that a partition's next leader should not repeat it. */

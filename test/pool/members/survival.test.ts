@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
+import { OperatingError } from '../../../src/base/errors.js';
 import { followMembership } from '../../../src/pool/config/pool-definition.js';
 import type { Member, Membership } from '../../../src/data/disk/identity/membership.js';
 import { reportClasses } from '../../../src/admin/monitoring/status/class-status.js';
@@ -177,4 +178,23 @@ t.test('heal finds what an outdated copy of a disk lacks, and secrets count too'
       })
     ).status.index?.survives;
   t.same([await survives([]), await survives([[SYSTEM_DISK, 1]])], [2, 1]);
+});
+
+t.test('the figure is unknown while the work of a repair cannot be synced', async (t) => {
+  const rig = await PoolRig.create(t, 3);
+  const pool = await rig.open();
+  const isActive = t.capture(pool.jobs, 'isActive', () => true);
+  await until('the figure is known', async () => (await statusOf(pool)).disks_may_fail === 1);
+  const fails = () => Promise.reject(new OperatingError('EIO', 'the sync failed'));
+  const hangs = () => new Promise<never>(() => undefined);
+  // The pool's timers do not keep the process alive.
+  const timer = setInterval(() => undefined, 1000);
+  t.teardown(() => clearInterval(timer));
+  for (const sync of [fails, hangs]) {
+    const durable = t.capture(pool.index, 'durable', sync);
+    const status = await statusOf(pool);
+    durable.restore();
+    t.match(status, { disks_may_fail: 0, survival: { known: false } }, sync.name);
+  }
+  isActive.restore();
 });

@@ -19,7 +19,7 @@ export type Survival = Infer<typeof survivalSchema>;
 
 export const survivalDetailsSchema = v.object({
   known: about(
-    'False before the first count of the blobs, or while a partition that stores some does not answer. All figures are then 0.',
+    'False before the first count of the blobs, while repairs cannot be synced, or while a partition that stores some does not answer. All figures are then 0.',
     flag,
   ),
   counting: about('The blobs are being counted, and the figures may rise afterwards.', flag),

@@ -35,13 +35,14 @@ export async function reportClasses(
   const queue = await awaiting(pool);
   // The figures must not rest on repairs that a power cut could still undo (I7).
   const isMoving = MOVING_JOBS.some((kind) => pool.jobs.isActive(kind));
-  if (isMoving) await pool.contents.settle();
+  const isDurable = !isMoving || (await pool.contents.settle());
   const borrowedLack = metadataStore.features.has('loans')
     ? await resultWithin(PROBE_WAIT_MS, loans.losses.lackOfBorrowed())
     : 0;
   const survival = new PoolSurvival(pool, {
     ...observed,
     borrowedLack,
+    isDurable,
     isConverting: queue.files > 0 || !queue.complete,
   });
   const reports: ClassReport[] = [];

@@ -34,6 +34,8 @@ export interface Evidence {
   readonly damaged: DamagedBlobs;
   /** The most shards that a borrowed blob lacks, or undefined if its lender has not answered. */
   readonly borrowedLack: number | undefined;
+  /** A power cut can undo none of the repairs that were counted. */
+  readonly isDurable: boolean;
   /** Files may still have their data in blobs of another class. */
   readonly isConverting: boolean;
 }
@@ -61,7 +63,8 @@ export class PoolSurvival {
     );
     // In any other pool, every blob was written with the one code that the pool has ever had.
     const needsCount = features.has('classes') || features.has('loans') || pool.namespace.gate.undecided;
-    this.#isKnown = evidence.borrowedLack !== undefined && (!needsCount || evidence.counted !== undefined);
+    const isCounted = !needsCount || evidence.counted !== undefined;
+    this.#isKnown = isCounted && evidence.isDurable && evidence.borrowedLack !== undefined;
   }
 
   get index(): Survival {
