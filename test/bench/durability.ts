@@ -8,11 +8,12 @@
  * With `--rotating --users` it measures scrub and drain beside light and heavy readers on such a pool (paced-jobs.ts).
  */
 import { mkdir, writeFile } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
 import { TestPool, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { programOf } from './checkout.js';
 import { agedPoolTable, measureAgedPool } from './aged-pool.js';
 import { healRounds, medianOf } from './heal.js';
 import { measurePacedJobs, pacedJobsTable } from './paced-jobs.js';
@@ -105,7 +106,7 @@ async function onDirectories(t: Teardown): Promise<object> {
 }
 
 async function onRotatingDisks(t: Teardown): Promise<object> {
-  const program = values.checkout === undefined ? undefined : resolve(values.checkout, 'dist/src/cli/main.js');
+  const program = values.checkout === undefined ? undefined : programOf(values.checkout);
   if (values.users) {
     const paced = await measurePacedJobs(t, bigMiB, program);
     process.stdout.write(pacedJobsTable(paced));

@@ -7,10 +7,11 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdir, open, readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { mainProgram, TestPool, until, type PoolOptions, type Teardown } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program } from '../../support/s3-programs.js';
+import { programOf } from '../checkout.js';
 import type { DiskCounts } from '../subjects/rotating.js';
 import { BenchClient } from './client.js';
 import { ProcessorMeter } from './usage.js';
@@ -197,5 +198,5 @@ export const SERVER_NAMES = [...servers.keys()];
 /** The name `ostraka@DIRECTORY` stands for another checkout, which must be built. */
 export function serverNamed(name: string): Server | undefined {
   const checkout = /^ostraka@(.+)/.exec(name)?.[1];
-  return checkout === undefined ? servers.get(name) : ostraka(resolve(checkout, 'dist/src/cli/main.js'));
+  return checkout === undefined ? servers.get(name) : ostraka(programOf(checkout));
 }

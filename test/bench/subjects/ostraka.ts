@@ -14,6 +14,7 @@ import { foldersOf, poolPaths } from '../../../src/pool/config/folders.js';
 import { forgetJournals } from '../../support/janitor.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
+import { programOf } from '../checkout.js';
 import { LoopDisks } from './loop-disks.js';
 import { MountedSubject, unmount, type Site } from './subject.js';
 
@@ -53,7 +54,7 @@ export class Ostraka extends MountedSubject {
     this.#snapshots = options.snapshots;
     this.#encrypted = options.encrypted === true;
     this.#setting = options.setting;
-    this.#main = options.checkout === undefined ? mainProgram : join(options.checkout, 'dist/src/cli/main.js');
+    this.#main = options.checkout === undefined ? mainProgram : programOf(options.checkout);
     const where = site.folders ? 'six folders of one disk' : 'six ext4 disks';
     this.about = `Ostraka 4+2 on ${where}${this.#degraded ? ', two of them missing' : ''}${options.checkout === undefined ? '' : ` (${options.checkout})`}`;
     if (this.#snapshots !== undefined) {
