@@ -71,7 +71,7 @@ export interface Operations {
       /** How many more disks can fail without loss of data. It is absent while the pool is closed. */
       disks_may_fail?: number;
       survival?: {
-        /** False before the first count of the blobs, or while a partition that stores some does not answer. All figures are then 0. */
+        /** False before the first count of the blobs, while repairs cannot be synced, or while a partition that stores some does not answer. All figures are then 0. */
         known: boolean;
         /** The blobs are being counted, and the figures may rise afterwards. */
         counting: boolean;

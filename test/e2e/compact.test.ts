@@ -28,6 +28,8 @@ async function useOf(pool: TestPool): Promise<number[]> {
 
 t.test('overwritten data is history, then reclaimable, then free', async (t) => {
   const pool = await TestPool.create(t, { disks: 3, loopBytes: 200 * MiB, encrypt: true });
+  // A commit during the first write would divide it into other blobs.
+  await pool.ostraka(['settings', pool.name, 'commit-interval=60s']);
   await pool.mount();
   const content = randomBytes(32 * MiB);
   await writeFile(pool.at('image'), content);
@@ -39,6 +41,7 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
   }
   await file.close();
   t.same(await useOf(pool), [32, 8, 0]);
+  await pool.ostraka(['settings', pool.name, 'commit-interval=default']);
   await pool.ostraka(['snapshot', 'delete', pool.name, 'before']);
   await until('the snapshot is released', async () => (await useOf(pool))[1] === 0);
   t.same(await useOf(pool), [32, 0, 8]);
@@ -54,10 +57,10 @@ t.test('overwritten data is history, then reclaimable, then free', async (t) => 
   await pool.ostraka(['index', 'backup', pool.name]);
   await pool.remount();
   const before = await statusOf(pool);
-  const { stdout } = await pool.ostraka(['compact', pool.name, '--watch']);
-  const copiedMiB = Number(/Compact freed [\d.]+ MiB and copied ([\d.]+) MiB/.exec(stdout)?.[1]);
-  // If the first write was slow, it was stored in more blobs, and some of them need no copy.
-  t.ok(copiedMiB > 0 && copiedMiB <= 24, stdout);
+  t.match(
+    (await pool.ostraka(['compact', pool.name, '--watch'])).stdout,
+    /Compact freed [\d.]+ MiB and copied 24(\.0)? MiB/,
+  );
   t.same(await useOf(pool), [32, 0, 0]);
   t.ok((await statusOf(pool)).space.free_bytes > before.space.free_bytes + 4 * MiB, 'the disks have the space');
   t.match((await pool.ostraka(['compact', pool.name, '--watch'])).stdout, /Compact freed no space/);

@@ -38,6 +38,7 @@ export interface Status {
   readonly disks: readonly StatusDisk[];
   readonly voters: readonly { readonly path: string; readonly state: string }[];
   readonly usable_bytes: number;
+  readonly free_bytes: number;
   readonly used_bytes: number;
   readonly endangered_blobs: number;
   readonly last_count: { readonly whole: boolean; readonly counted_at: number } | null;

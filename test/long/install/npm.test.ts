@@ -17,6 +17,9 @@ const MAKE_SOURCES = `npm run tarball -- --pack-destination "$1"
 git ls-files -z --cached --others --exclude-standard . ':!test' | tar -c --null --ignore-failed-read -T - | tar -x -C "$2"
 cd "$2"; git init -q; git add -A; git -c user.name=test -c user.email=test@example.org commit -qm test`;
 
+/** The manual of 0.4.0 has this command. */
+const RELEASED_FROM_GIT = 'npm install -g "git+file://$PWD"';
+
 const USE_POOL = `pool=$1 mount=$2; shift 2
 ostraka init "$pool" --disk "$@" >&2
 ostraka mount "$pool" "$mount" >&2
@@ -57,6 +60,7 @@ async function withNpm(major: number): Promise<NodeJS.ProcessEnv> {
     npm_config_prefix: prefix,
     // node-gyp would download the headers.
     npm_config_nodedir: nodePrefix,
+    npm_config_build_from_source: 'true',
     npm_config_audit: 'false',
     npm_config_update_notifier: 'false',
   };
@@ -101,7 +105,7 @@ t.test('npm install -g', { skip: await lacking('git', 'npm', 'ccache') }, async 
 
       await t.test('from a git URL', async (t) => {
         await rm(prefix, { recursive: true, force: true });
-        await sh(fromGit, clone);
+        await sh(major === 10 ? RELEASED_FROM_GIT : fromGit, clone);
         t.notOk(existsSync(join(installed, 'node_modules/typescript')));
         await usePool(t, env, false);
       });

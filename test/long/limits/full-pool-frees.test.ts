@@ -140,7 +140,7 @@ for (const [what, grow] of Object.entries(growths)) {
     // then be true.
     const look = async () => ({ blocks: (await statfs(pool.mountpoint)).bavail, status: await pool.status() });
     let seen = await look();
-    for (let round = 1; round < 10 && (seen.blocks > 0 || seen.status.health !== 'failing'); round++) {
+    for (let round = 1; round < 30 && (seen.blocks > 0 || seen.status.free_bytes > 0); round++) {
       await t.resolves(writeFile(pool.at(`tree/room${round}`), ''), 'the reported room exists');
       await grow(pool.at('tree'), round);
       seen = await look();
