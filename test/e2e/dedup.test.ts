@@ -11,7 +11,7 @@ import { packageRoot } from '../../src/base/package-root.js';
 import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { byTier, longOnly } from '../support/tier.js';
+import { bySoak, byTier, longOnly } from '../support/tier.js';
 import { describeTree, differences } from '../support/tree.js';
 
 const COPIES = ['a', 'b', 'c', 'd', 'e'];
@@ -52,7 +52,8 @@ async function writeTwice(pool: TestPool, directory: string): Promise<void> {
   for (const name of ['one', 'two']) await writeFile(pool.at(directory, name), content);
 }
 
-for (const kept of byTier(['c'], COPIES)) {
+// The rounds for the first, the middle and the last copy together lose each disk once.
+for (const kept of byTier(['c'], bySoak(['a', 'c', 'e'], COPIES))) {
   void t.test(`five copies take the space of one, and copy ${kept} outlives the others and two disks`, async (t) => {
     const pool = await TestPool.create(t, { encrypt: true, loopBytes: 512 * MiB });
     const sources = [process.execPath, ...PACKAGES.map((name) => join(packageRoot, 'node_modules', name))];

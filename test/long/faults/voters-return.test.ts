@@ -17,7 +17,6 @@ function writable(pool: TestPool): Promise<void> {
     'the pool is writable',
     async () => (await pool.status()).state === 'mounted' && (await exists(pool.at('old'))),
     90_000,
-    500,
   );
 }
 

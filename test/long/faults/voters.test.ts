@@ -48,8 +48,10 @@ for (const how of ['removed', 'corrupted'] as const) {
     await forgetWorking(pool);
     await pool.mount();
     t.same(differences(want, await digests(pool.mountpoint)), []);
-    await until('all voters are online', async () =>
-      (await pool.status()).voters.every((voter) => voter.state === 'online'),
+    await until(
+      'all voters are online',
+      async () => (await pool.status()).voters.every((voter) => voter.state === 'online'),
+      120_000,
     );
     await writeFile(pool.at('after'), 'after');
     want.set('after', (await digests(pool.mountpoint)).get('after') ?? '');

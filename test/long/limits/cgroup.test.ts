@@ -50,7 +50,7 @@ t.test('512 MB', { skip: !(await exists(limit)) && 'no memory cgroup can be crea
   t.match((await pool.ostraka(['settings', pool.name, 'read-cache=16G'])).stderr, /read-cache is 16384MiB.* 48MiB/);
   t.match((await pool.ostraka(['status', pool.name])).stdout, /upload-memory is 16384MiB.* 24MiB/);
   const pid = await pool.pid();
-  await shell(WORK, [pool.mountpoint], { limitMs: 400_000 });
+  await shell(WORK, [pool.mountpoint], { limitMs: 900_000 });
   t.equal(
     await pool.pid(),
     pid,

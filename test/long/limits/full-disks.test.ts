@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { TestPool, until, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { bySoak } from '../../support/tier.js';
 
 const MiB = 1024 ** 2;
 const DISK_BYTES = 200 * MiB;
@@ -197,7 +198,7 @@ t.test('what is deleted makes room at once', async (t) => {
   await pool.mount();
   const random = seededRandom(8);
   const bytes = Math.floor((await freeBytes(pool)) * 0.6);
-  for (let round = 0; round < 8; round++) {
+  for (let round = 0; round < bySoak(4, 8); round++) {
     const piece = Buffer.from(random.bytes(1000));
     const content = Buffer.alloc(bytes, piece);
     // Twice as much as there is, if what went before still took its space.

@@ -1,13 +1,14 @@
 /**
  * Creates, lists with cold caches, looks up, renames and removes the entries of a very large directory
- * (OSTRAKA_ENTRIES, default 100,000). Every name must appear once. The rates are printed but not asserted.
+ * (OSTRAKA_ENTRIES, default 50,000). Every name must appear once. The rates are printed but not asserted.
  */
 import t from 'tap';
 import { mkdir, readdir } from 'node:fs/promises';
 import { Place, lacking } from '../../support/place.js';
 import { run } from '../../support/run.js';
+import { bySoak } from '../../support/tier.js';
 
-const entries = Number(process.env.OSTRAKA_ENTRIES ?? 100_000);
+const entries = Number(process.env.OSTRAKA_ENTRIES ?? bySoak(50_000, 100_000));
 const LIMIT_MS = 3_600_000;
 
 /** This program prints the duration of each step and what it found. */

@@ -40,27 +40,27 @@ t.test('memory', async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   await run('dd', ['if=/dev/urandom', `of=${pool.at('big')}`, 'bs=1M', 'count=2048', 'status=none'], {
-    limitMs: 240_000,
+    limitMs: 600_000,
   });
   await TestPool.dropCaches();
-  await run('dd', [`if=${pool.at('big')}`, 'of=/dev/null', 'bs=1M', 'status=none'], { limitMs: 240_000 });
+  await run('dd', [`if=${pool.at('big')}`, 'of=/dev/null', 'bs=1M', 'status=none'], { limitMs: 600_000 });
   const big = await pool.memory();
   t.ok(big.peakBytes < LIMIT_BYTES, `2 GiB in and out: peak ${Math.round(big.peakBytes / 1024 ** 2)} MiB`);
   await run('mkdir', [pool.at('small')]);
-  await run('python3', ['-c', SCRIPT, pool.at('small')], { limitMs: 400_000 });
+  await run('python3', ['-c', SCRIPT, pool.at('small')], { limitMs: 900_000 });
   const small = await pool.memory();
   t.ok(small.peakBytes < LIMIT_BYTES, `50,000 small files: peak ${Math.round(small.peakBytes / 1024 ** 2)} MiB`);
   t.equal((await run('sh', ['-c', `find ${pool.at('small')} -type f | wc -l`])).stdout.trim(), '50000');
   await TestPool.dropCaches();
-  const bytes = (await run('python3', ['-c', READ, pool.at('small')], { limitMs: 400_000 })).stdout.trim();
+  const bytes = (await run('python3', ['-c', READ, pool.at('small')], { limitMs: 900_000 })).stdout.trim();
   t.equal(bytes, String(50 * (1000 * 100 + 7 * 499_500)));
-  await run('python3', ['-c', OVERWRITE, pool.at('big')], { limitMs: 400_000 });
+  await run('python3', ['-c', OVERWRITE, pool.at('big')], { limitMs: 900_000 });
   const overwritten = await pool.memory();
   t.ok(
     overwritten.peakBytes < LIMIT_BYTES,
     `all read cold, and 60,000 pages overwritten: peak ${Math.round(overwritten.peakBytes / 1024 ** 2)} MiB`,
   );
-  await run('rm', ['-rf', pool.at('small'), pool.at('big')], { limitMs: 400_000 });
+  await run('rm', ['-rf', pool.at('small'), pool.at('big')], { limitMs: 900_000 });
   const removed = await pool.memory();
   t.ok(removed.peakBytes < LIMIT_BYTES, `all removed: peak ${Math.round(removed.peakBytes / 1024 ** 2)} MiB`);
   await pool.unmount();

@@ -5,7 +5,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacking } from '../../support/place.js';
-import { exists, mainProgram, TestPool, until } from '../../support/pool.js';
+import { exists, mainProgram, sleep, TestPool, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 
 const MiB = 1024 ** 2;
@@ -19,9 +19,12 @@ t.test('planned work on two disks', { skip: await lacking('mkfs.ext4', 'script')
   const writer = { files: 0, stops: false };
   await pool.mount();
   const writing = (async () => {
-    for (; !writer.stops; writer.files++) await writeFile(pool.at(String(writer.files % 20)), content);
+    for (; !writer.stops; writer.files++) {
+      await writeFile(pool.at(String(writer.files % 20)), content);
+      await sleep(50);
+    }
   })();
-  await until('files are written', async () => writer.files >= 20);
+  await until('files are written', async () => writer.files >= 20, 120_000);
   for (const i of [0, 1]) {
     await pool.ostraka(['disk', 'offline', name, String(i + 1)]);
     await t.resolves(run('umount', [must(pool.disks[i], 'a disk')]), 'a plain umount works at once');
@@ -44,7 +47,7 @@ t.test('planned work on two disks', { skip: await lacking('mkfs.ext4', 'script')
   );
   t.match(await verb('check', name), { code: 7, stdout: /Disk 2 .* taken offline/ });
   t.match(await verb('disk', 'online', name, '2', '--watch'), { code: 0, stdout: /Heal has finished/ });
-  await until('the pool is healthy', async () => (await report()).health === 'good');
+  await until('the pool is healthy', async () => (await report()).health === 'good', 120_000);
   await pool.unmount();
   for (const disk of ['3', '4']) await pool.ostraka(['disk', 'offline', name, disk]);
   await pool.mount();

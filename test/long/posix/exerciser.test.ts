@@ -1,6 +1,6 @@
 /**
  * Runs random operations on one file after another and compares each with a shadow copy, first on ext4 to validate the
- * exerciser. OSTRAKA_EXERCISE_SECONDS sets the duration (default 25) and OSTRAKA_SEED the first seed. A failure prints
+ * exerciser. OSTRAKA_EXERCISE_SECONDS sets the duration (default 12) and OSTRAKA_SEED the first seed. A failure prints
  * its seed and the preceding operations.
  */
 import { writeFile } from 'node:fs/promises';
@@ -9,10 +9,11 @@ import { seededRandom } from '../../../src/base/async/clock.js';
 import { Exerciser, type ExerciserTarget } from '../../posix/exerciser.js';
 import { buildAgent, cannotRun, ext4 } from '../../posix/targets.js';
 import { TestPool } from '../../support/pool.js';
+import { bySoak } from '../../support/tier.js';
 import { MixedPool } from '../faults/mixed-pool.js';
 
 const OPERATIONS = 1500;
-const seconds = Number(process.env.OSTRAKA_EXERCISE_SECONDS ?? 25);
+const seconds = Number(process.env.OSTRAKA_EXERCISE_SECONDS ?? bySoak(12, 25));
 const firstSeed = Number(process.env.OSTRAKA_SEED ?? Math.floor(Math.random() * 1_000_000));
 /** Only what is clean goes: the exerciser has synced its own. */
 const dropCaches = (): Promise<void> => writeFile('/proc/sys/vm/drop_caches', '3');

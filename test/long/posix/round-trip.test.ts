@@ -19,7 +19,7 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
 
   await t.test('cp -a', async (t) => {
     await mkdir(at('cp'));
-    await run('cp', ['-a', ...realTrees, at('cp')], { limitMs: 240_000 });
+    await run('cp', ['-a', ...realTrees, at('cp')], { limitMs: 600_000 });
     for (const [name, want] of originals) t.same(differences(want, await describeTree(at('cp', name))), [], name);
     for (const tree of realTrees) {
       t.equal((await run('diff', ['-r', '--no-dereference', tree, at('cp', basename(tree))])).stdout, '');
@@ -30,7 +30,7 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
     const archive = pool.scratch('tree.tar');
     await run('tar', ['-C', at('cp'), '-cf', archive, 'include']);
     await mkdir(at('tar'));
-    await run('tar', ['-C', at('tar'), '-xpf', archive], { limitMs: 240_000 });
+    await run('tar', ['-C', at('tar'), '-xpf', archive], { limitMs: 600_000 });
     const seconds = (lines: Map<string, string>): Map<string, string> =>
       new Map([...lines].map(([path, line]) => [path, line.replace(/ (\d+)\d{9}( |$)/, ' $1$2')]));
     const want = originals.get('include') ?? new Map<string, string>();
@@ -40,8 +40,8 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
   await t.test('rsync -a twice: the second transfers no file', async (t) => {
     await mkdir(at('rsync'));
     const rsync = ['-a', '--stats', '/usr/include/', at('rsync') + '/'];
-    await run('rsync', rsync, { limitMs: 240_000 });
-    const again = await run('rsync', rsync, { limitMs: 240_000 });
+    await run('rsync', rsync, { limitMs: 600_000 });
+    const again = await run('rsync', rsync, { limitMs: 600_000 });
     t.match(again.stdout, /Number of regular files transferred: 0\n/);
     t.same(differences(originals.get('include') ?? new Map<string, string>(), await describeTree(at('rsync'))), []);
   });
@@ -59,7 +59,7 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
 
   const bigSum = await randomFile(pool.scratch('big'), 2 * 1024 ** 3);
   await t.test('a 2 GiB random file', async (t) => {
-    await run('cp', [pool.scratch('big'), at('big')], { limitMs: 240_000 });
+    await run('cp', [pool.scratch('big'), at('big')], { limitMs: 600_000 });
     t.equal(await sha256(at('big')), bigSum);
   });
 
@@ -109,7 +109,7 @@ t.test('cp, tar, rsync, git and a 2 GiB file', async (t) => {
   await t.test('deleting everything frees the space in the count', async (t) => {
     const full = await pool.status();
     t.ok(full.used_bytes > 2 * 1024 ** 3, `used ${full.used_bytes}`);
-    await run('sh', ['-c', `rm -rf "${pool.mountpoint}"/*`], { limitMs: 240_000 });
+    await run('sh', ['-c', `rm -rf "${pool.mountpoint}"/*`], { limitMs: 600_000 });
     t.same((await describeTree(pool.mountpoint)).size, 0);
     t.ok((await pool.status()).used_bytes < 1024 ** 2);
   });

@@ -7,7 +7,7 @@
  * - After a `kill -9` of the daemon, the tree must match ext4 after the answered operations, and must pass the check.
  * - During repeated `ostraka restart`, all results must match ext4.
  *
- * OSTRAKA_STRESS_SECONDS sets the duration of each (default 15), OSTRAKA_STRESS_PROCESSES the number of processes
+ * OSTRAKA_STRESS_SECONDS sets the duration of each (default 8), OSTRAKA_STRESS_PROCESSES the number of processes
  * (default 4), and OSTRAKA_SEED the first seed.
  */
 import t, { type Test } from 'tap';
@@ -20,9 +20,10 @@ import { buildAgent, cannotRun, ext4 } from '../../posix/targets.js';
 import { describeFully } from '../../support/metadata.js';
 import { lacking } from '../../support/place.js';
 import { TestPool, sleep } from '../../support/pool.js';
+import { bySoak } from '../../support/tier.js';
 import { differences } from '../../support/tree.js';
 
-const seconds = Number(process.env.OSTRAKA_STRESS_SECONDS ?? 15);
+const seconds = Number(process.env.OSTRAKA_STRESS_SECONDS ?? bySoak(8, 15));
 const processes = Number(process.env.OSTRAKA_STRESS_PROCESSES ?? 4);
 const firstSeed = Number(process.env.OSTRAKA_SEED ?? Math.floor(Math.random() * 1_000_000));
 const random = seededRandom(firstSeed);
