@@ -11,9 +11,11 @@ import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/clust
 import { Writer } from '../../support/cluster/writer.js';
 import { mainProgram, sleep, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { bySoak } from '../../support/tier.js';
 import { release020 } from '../operations/release.js';
 
 const LIMIT_MS = 200_000;
+const POWER_CUTS = bySoak(2, 3);
 const options = { skip: lacksEtcd(), timeout: 900_000 };
 const released = await release020(t);
 
@@ -87,7 +89,7 @@ t.test('a leader keeps its replica through power cuts under load', { ...options 
   await symlink(onDisk, state);
   await run('sync', ['-f', onDisk]);
   await node.ostraka(['serve', CLUSTER]);
-  for (let cut = 0; cut < 3; cut++) {
+  for (let cut = 0; cut < POWER_CUTS; cut++) {
     await writer.during(async () => {
       await writer.progress(100);
       await killAllIn(node.folder);

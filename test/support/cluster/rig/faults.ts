@@ -23,6 +23,11 @@ export interface Resumed {
   readonly freed: readonly string[];
 }
 
+interface TrialOptions extends RigOptions {
+  /** How many writes each node must acknowledge to each bucket before the next step of a fault. */
+  readonly writesPerStep?: number;
+}
+
 export class Trial {
   readonly history = new History();
   readonly load: Load;
@@ -34,6 +39,7 @@ export class Trial {
   private constructor(
     private readonly t: Test,
     readonly rig: Rig,
+    private readonly writesPerStep: number | undefined,
   ) {
     this.load = new Load(this.history, rig.buckets.length > 1 ? [...rig.buckets, MOVING_BUCKET] : rig.buckets);
   }
@@ -42,9 +48,9 @@ export class Trial {
    * Starts a cluster, and the load through all its nodes. With several partitions, one bucket keeps being split and
    * moved.
    */
-  static async start(t: Test, options: RigOptions = {}): Promise<Trial> {
+  static async start(t: Test, options: TrialOptions = {}): Promise<Trial> {
     const rig = await Rig.start(t, { ...options, imports: ['spy-target', ...(options.imports ?? [])] });
-    const trial = new Trial(t, rig);
+    const trial = new Trial(t, rig, options.writesPerStep);
     t.teardown(() => Promise.all([trial.load.stop(), trial.#mover?.stop()]));
     const { history } = trial;
     for (const bucket of rig.buckets) {
@@ -260,6 +266,6 @@ export class Trial {
   }
 
   #progress(hosts: readonly Host[]): Promise<void> {
-    return this.load.progress(this.rig.clients(hosts));
+    return this.load.progress(this.rig.clients(hosts), this.writesPerStep);
   }
 }
