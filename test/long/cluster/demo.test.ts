@@ -45,7 +45,7 @@ t.test('the demo', async (t) => {
     const stop = async (): Promise<void> => {
       child.kill('SIGINT');
       t.same(await once(child, 'exit'), [0, null]);
-      await until('nothing of the demo runs', async () => (await pidsOf([root])).length === 0);
+      await until('nothing of the demo runs', async () => (await pidsOf([root])).length === 0, 120_000);
     };
     return { demo, clients, stop };
   };

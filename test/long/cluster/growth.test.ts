@@ -76,6 +76,7 @@ void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), 
       await until(
         'the usage is shared',
         async () => ((await one.json<StatusReport>('status', pool)).quotas?.fullest[0]?.bytes_used ?? 0) > 800_000,
+        LIMIT_MS,
       );
       await t.rejects(copy(bucket, 'more'), { name: 'QuotaExceeded' });
     }

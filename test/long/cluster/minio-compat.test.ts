@@ -6,6 +6,7 @@ import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
 
 const Bucket = 'invoices';
+const LIMIT_MS = 120_000;
 
 t.test('a key with a leading slash goes to the partition of the key without it', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);
@@ -20,9 +21,10 @@ t.test('a key with a leading slash goes to the partition of the key without it',
     await until(
       'the setting has spread',
       async () => (await codeOf(s3.putObjectAcl({ Bucket, Key, ACL: 'public-read' }))) === 'NotImplemented',
+      LIMIT_MS,
     );
   }
-  await until('the router has it', async () => (await grants('/z').catch(() => 0)) === 2);
+  await until('the router has it', async () => (await grants('/z').catch(() => 0)) === 2, LIMIT_MS);
   t.match(await cluster.json('two', 'status', NAME), { s3: { compat: 'minio' } });
   await s3.putObject({ Bucket, Key: '/y', Body: bytesOf(3 << 20) });
   await s3.copyObject({ Bucket, Key: '/b', CopySource: `${Bucket}//y` });

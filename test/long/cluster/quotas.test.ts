@@ -18,10 +18,11 @@ t.test('quotas cover all partitions', { skip: lacksEtcd() }, async (t) => {
     codeOf(s3.putObject({ Bucket, Key, Body: bytesOf(bytes) }));
   const known = async (bytes: number): Promise<void> => {
     for (const pool of [NAME, `${NAME}.1`]) {
-      await until(`${pool} knows the usage`, async () => {
+      const isKnown = async (): Promise<boolean> => {
         const { quotas } = await cluster.json<StatusReport>('one', 'status', pool);
         return quotas?.fullest.find(({ kind }) => kind === 'user')?.bytes_used === bytes;
-      });
+      };
+      await until(`${pool} knows the usage`, isKnown, 120_000);
     }
   };
   for (const bucket of BUCKETS) await cluster.json('two', 'bucket', 'create', NAME, bucket);

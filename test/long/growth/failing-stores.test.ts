@@ -89,12 +89,11 @@ void t.test('moves with stores that fail', { skip: lacksEtcd(), timeout: 900_000
       }
       if (isReadable) t.same(await contents(client, Bucket), expected);
       proxy.always = ({ forward }) => forward();
-      await until('the move ends', async () => (await report()).move === null, LIMIT_MS, 1000);
+      await until('the move ends', async () => (await report()).move === null, LIMIT_MS);
       await until(
         'the stores return',
         async () => !(await node.ostraka(['status', CLUSTER, '--all'], true)).stdout.includes('offline'),
         LIMIT_MS,
-        1000,
       );
       t.equal(String((await report()).ranges.at(-1)?.partition), words.at(-1));
       t.same(await contents(client, Bucket), expected);

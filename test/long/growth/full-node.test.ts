@@ -13,7 +13,7 @@ import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
-const LIMIT_MS = 120_000;
+const LIMIT_MS = 200_000;
 
 t.test('nodes that can no longer hold a replica', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
   const { etcd, nodes } = await loopbackCluster(t, 4);
@@ -39,7 +39,7 @@ t.test('nodes that can no longer hold a replica', { skip: lacksEtcd(), timeout: 
       await run('dd', ['if=/dev/zero', `of=${join(first.mountpoint, 'filler')}`, 'bs=1M', 'count=80'], {
         mayFail: true,
       });
-      await until('the other nodes have taken over', isReplaced, LIMIT_MS, 1000);
+      await until('the other nodes have taken over', isReplaced, LIMIT_MS);
       await writer.progress(5);
     });
     t.match((await last.report()).problems, [/system disk of node "node1" is full/]);

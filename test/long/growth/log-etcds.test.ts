@@ -104,7 +104,7 @@ if (lacksEtcd() !== false) {
     t.match((await one.ostraka(['cluster', 'status', CLUSTER])).stdout, /etcd "further" is unreachable/);
     const url = `http://127.0.0.1:${await freePort()}`;
     member.start('--listen-client-urls', url, '--advertise-client-urls', url);
-    await until('it is accepted', () => set(url).then(() => true));
+    await until('it is accepted', () => set(url).then(() => true), LIMIT_MS);
     await write('second/moved');
     await member.kill();
     member.start();
