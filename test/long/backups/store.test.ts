@@ -14,6 +14,7 @@ import { sleep, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
+import { bySoak } from '../../support/tier.js';
 import { describeTree, differences, digests, randomFile, sha256 } from '../../support/tree.js';
 
 // The bounds on memory are those of a small machine. A larger one has larger caches.
@@ -287,7 +288,7 @@ t.test('a bucket restores with its versions, ETags, checksums and locks', { skip
 
 t.test('the memory of a daemon does not grow with the size of a file', { skip }, async (t) => {
   const nas = await mountedPool(t, 'nas');
-  const digest = await randomFile(nas.at('large'), 768 * MiB);
+  const digest = await randomFile(nas.at('large'), bySoak(512, 768) * MiB);
   const backup = await Backup.add(nas, BUCKET, 'large');
   const steps = { run: () => backup.run(), check: () => backup.check(), restore: () => backup.restore(nas, 'copy') };
   for (const [name, step] of Object.entries(steps)) {

@@ -9,12 +9,18 @@ import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
 import type { Sheet } from '../../../src/admin/backups/sheet.js';
+import { PACK_BYTES } from '../../../src/copies/backup/limits.js';
 import { BUCKET, TestStore } from '../../data/disk/s3/test-store.js';
 import { shell } from '../../support/place.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
+import { bySoak } from '../../support/tier.js';
 import { isClean, skip } from './rig.js';
 
 const limitMs = 900_000;
+/** Two scopes have several thousand files. */
+const PACKAGES = bySoak('"$2/node_modules/@aws-sdk" "$2/node_modules/@smithy"', '"$2/node_modules"');
+/** This fills ten packs, however well the rest of the tree compresses. */
+const NOISE_BYTES = 10 * PACK_BYTES;
 
 function flipped(bytes: Uint8Array = new Uint8Array()): Buffer {
   const copy = Buffer.from(bytes);
@@ -37,7 +43,8 @@ t.test(
     await writeFile(keyFile, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
     await nas.mount();
     await shell(
-      `mkdir "$1"; cd "$1"; cp -a /usr/sbin /usr/share/doc "$2/node_modules" "$2/src" .
+      `mkdir "$1"; cd "$1"; cp -a /usr/sbin /usr/share/doc ${PACKAGES} "$2/src" .
+    head -c ${NOISE_BYTES} /dev/urandom >noise
     ln src/README.md link; mkfifo fifo; truncate -s 50M sparse; echo end >>sparse; chown -R 1234:5678 src/base
     setfacl -R -m u:4321:rX,d:g:8765:rx src/data/disk; setfattr -n user.note -v kept link; rsync -aHAXS ./ "$3/"`,
       [tree, packageRoot, nas.mountpoint],

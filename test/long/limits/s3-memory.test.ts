@@ -9,12 +9,15 @@ import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { peakMemory } from '../../bench/s3/usage.js';
 import { S3Pool } from '../../support/s3-pool.js';
+import { bySoak } from '../../support/tier.js';
 
 // The bounds on memory are those of a small machine. A larger one has larger caches.
 process.env.OSTRAKA_MEMORY = '512MiB';
 
 const LIMIT_BYTES = 600 * MiB;
 const DAEMON_LIMIT_BYTES = 450 * MiB;
+/** Each upload is larger than a blob, and all together are more than twice the limit. */
+const PARALLEL_MEBIBYTES = bySoak(24, 40);
 const Bucket = 'memory';
 const PIECE = randomBytes(MiB);
 
@@ -56,7 +59,12 @@ t.test('one large object', async (t) => {
 
 t.test('many objects at once', async (t) => {
   const keys = Array.from({ length: 64 }, (_, i) => `parallel/${i}`);
-  const stored = await staysSmall(t, '64 parallel uploads', () => Promise.all(keys.map((key) => upload(key, 40))));
+  const stored = await staysSmall(t, '64 parallel uploads', () =>
+    Promise.all(keys.map((key) => upload(key, PARALLEL_MEBIBYTES))),
+  );
   const read = await staysSmall(t, 'their parallel GETs', () => Promise.all(keys.map(download)));
-  t.same(new Set([...stored.map((each) => each.ETag), ...read]), new Set([await md5Of(streamOf(40).Body)]));
+  t.same(
+    new Set([...stored.map((each) => each.ETag), ...read]),
+    new Set([await md5Of(streamOf(PARALLEL_MEBIBYTES).Body)]),
+  );
 });

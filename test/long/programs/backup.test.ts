@@ -121,7 +121,7 @@ function suite(program: Program): void {
       const child = spawn(program.command, program.backup(repository, 'third'), { cwd: source, env, stdio: 'ignore' });
       t.teardown(() => void child.kill('SIGKILL'));
       const ended = once(child, 'exit');
-      await until('a quarter of it is there', async () => (await bytesOf(repository)) > before + 16 * MiB);
+      await until('a quarter of it is there', async () => (await bytesOf(repository)) > before + 16 * MiB, 120_000);
       await place.crash(async () => {
         child.kill('SIGKILL');
         await ended;

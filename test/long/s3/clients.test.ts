@@ -47,6 +47,7 @@ await run('openssl', [
 ]);
 
 async function listen(scheme: 'http' | 'https'): Promise<void> {
+  if (s3.endpoint.startsWith(`${scheme}:`)) return;
   await pool.ostraka([
     's3',
     'enable',

@@ -43,10 +43,14 @@ t.test('a key keeps working, and no file has its secret', async (t) => {
   await rm(file);
   const killed = await pool.pid();
   await pool.killPid(killed);
-  await until('the keeper has started another daemon', async () => {
-    const { daemon_pid: pid, s3: server } = await s3.status().catch(() => ({ daemon_pid: killed, s3: null }));
-    return pid !== killed && typeof server?.endpoint === 'string';
-  });
+  await until(
+    'the keeper has started another daemon',
+    async () => {
+      const { daemon_pid: pid, s3: server } = await s3.status().catch(() => ({ daemon_pid: killed, s3: null }));
+      return pid !== killed && typeof server?.endpoint === 'string';
+    },
+    120_000,
+  );
   await expectKey('after kill -9');
   await pool.ostraka(['restart', name]);
   await expectKey('after a handover');

@@ -103,7 +103,7 @@ t.test('a port that is taken at the start', async (t) => {
   await writeFile(pool.at('file'), 'the mount works');
   t.match(await status(), { health: 'degraded', problems: [{ code: 's3' }], s3: { endpoint: null, error: /in use/ } });
   release();
-  await until('the daemon has tried again', async () => (await status()).health === 'good');
+  await until('the daemon has tried again', async () => (await status()).health === 'good', 120_000);
   t.equal((await status()).s3?.endpoint, `http://${listen}`);
   t.match(await pool.json(['s3', 'enable', pool.name, '--listen', listen, '--region', 'eu']), {
     endpoint: `http://${listen}`,

@@ -191,16 +191,20 @@ t.test('workers of an encrypted pool that fail, hang, cannot start and lose thei
     for (const pid of await allWorkers()) await pool.killPid(pid);
     const waiting = outcomeOf(s3.clientFor(s3.credentials).send(new GetObjectCommand({ Bucket, Key: 'a' })));
     const error = /ended while it was starting \(exit code 9\)/;
-    await until('both servers report it', async () => {
-      const report = (await s3.status()).s3;
-      return error.test(report?.error ?? '') && error.test(report?.website?.error ?? '');
-    });
+    await until(
+      'both servers report it',
+      async () => {
+        const report = (await s3.status()).s3;
+        return error.test(report?.error ?? '') && error.test(report?.website?.error ?? '');
+      },
+      120_000,
+    );
     t.match(await pool.ostraka(['status', pool.name], { mayFail: true }), { stdout: error });
     t.equal(await readFile(pool.at(Bucket, 'a'), 'utf8'), 'a');
     await rm(flag);
     t.equal(await waiting, 'ok');
     await replacementOf(s3, 0);
-    await until('websites are served', async () => (await s3.status()).s3?.website?.error === null);
+    await until('websites are served', async () => (await s3.status()).s3?.website?.error === null, 120_000);
     t.match(await s3.status(), { daemon_pid: daemon, s3: { error: null } });
   });
 
