@@ -13,13 +13,14 @@ import type { Member, Membership } from '../../../src/data/disk/identity/members
 import { reportClasses } from '../../../src/admin/monitoring/status/class-status.js';
 import { reportPool } from '../../../src/admin/monitoring/status/pool-report.js';
 import { SYSTEM_DISK } from '../../../src/admin/monitoring/status/pool-survival.js';
+import { DISK_CONTENTS_WAIT_MS } from '../../../src/pool/limits.js';
 import { checkPlacement } from '../../../src/pool/members/index-protection.js';
 import { FailureDomains } from '../../../src/pool/members/survival.js';
 import { settledVoters } from '../../../src/pool/members/voter-placement.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { ask } from '../../admin/ask.js';
 import { combinations } from '../../simulation/destruction.js';
-import { until } from '../../support/pool.js';
+import { sleep, until } from '../../support/pool.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
 
 const NUMBERS = [1, 2, 3, 4, 5, 6];
@@ -183,18 +184,15 @@ t.test('heal finds what an outdated copy of a disk lacks, and secrets count too'
 t.test('the figure is unknown while the work of a repair cannot be synced', async (t) => {
   const rig = await PoolRig.create(t, 3);
   const pool = await rig.open();
-  const isActive = t.capture(pool.jobs, 'isActive', () => true);
+  pool.jobs.isActive = () => true;
   await until('the figure is known', async () => (await statusOf(pool)).disks_may_fail === 1);
   const fails = () => Promise.reject(new OperatingError('EIO', 'the sync failed'));
-  const hangs = () => new Promise<never>(() => undefined);
-  // The pool's timers do not keep the process alive.
-  const timer = setInterval(() => undefined, 1000);
-  t.teardown(() => clearInterval(timer));
-  for (const sync of [fails, hangs]) {
-    const durable = t.capture(pool.index, 'durable', sync);
+  const isLate = () => sleep(2 * DISK_CONTENTS_WAIT_MS);
+  const durable = pool.index.durable.bind(pool.index);
+  for (const sync of [fails, isLate]) {
+    pool.index.durable = sync;
     const status = await statusOf(pool);
-    durable.restore();
+    pool.index.durable = durable;
     t.match(status, { disks_may_fail: 0, survival: { known: false } }, sync.name);
   }
-  isActive.restore();
 });
