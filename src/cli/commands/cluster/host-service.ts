@@ -19,7 +19,8 @@ import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { hostUnit, hostUnitName } from '../mounting/service-units.js';
 import { ownCommand, replaceFile, unitFolder } from '../mounting/system.js';
-import { isManaged, systemctl, unitOptions } from '../mounting/systemd.js';
+import { isManaged, systemctl } from '../mounting/service-control.js';
+import { unitOptions } from '../mounting/systemd.js';
 
 const POLL_MS = 100;
 

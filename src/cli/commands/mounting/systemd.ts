@@ -22,17 +22,26 @@ import {
 } from '../../../pool/config/pool-definition.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
-import { credentialName } from '../../keys/key-context.js';
-import { checkKeyFilePlace, pathToRemember, placesOf } from '../../keys/read-secret.js';
-import { unlockPool } from '../../keys/unlock-pool.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { noun, command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
+import { present } from '../../shared/values.js';
 import { pathResolver, type PhysicalPath } from '../../../frontend/fuse/physical-path.js';
+import { unitKeyOf } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
+import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
+import {
+  checkRunningService,
+  enableService,
+  isManaged,
+  LINGER_WARNING,
+  scope,
+  startsAtBoot,
+  systemctl,
+} from './service-control.js';
 import { unitsOf, unitNames, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
-import { unitFolder, replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText, runProgram } from './system.js';
+import { unitFolder, replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText } from './system.js';
 
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
@@ -57,15 +66,15 @@ export const systemd = noun(
       '--enable': 'start the service now and at every boot',
       '--unit-dir <DIR>':
         'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
-      '--scrub <CALENDAR>': {
-        about: 'when to scrub, as a calendar event of systemd.time(7), or off',
-        default: 'monthly',
-      },
+      '--scrub <CALENDAR>': 'when to scrub, as a calendar event of systemd.time(7), or off (default: monthly)',
       '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
     },
     help: `
 Run as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and
 lines in /etc/fstab work.
+
+If the pool has units already, their mount options, key and scrub schedule stay
+until you give others.
 
 Example:
   ostraka systemd install photos /srv/photos --enable
@@ -79,10 +88,14 @@ Example:
       refuse('EINVAL', '--serve takes no mount point and no mount options', 'A mounted pool serves S3 too.');
     }
     warnOfOptions(context, given.options, false);
-    const options = await unitOptions(context, pool, mountpoint, given);
     const folder = unitFolder(unitDir);
+    const installed = await readInstalled(folder, pool);
+    const choices =
+      installed === undefined ? given : await withKept(context, pool, installed, { ...given, isMounted: !serve });
+    const options = await unitOptions(context, pool, mountpoint, choices);
+    if (installed !== undefined) warnOfDropped(context, installed, options);
     const { service, timer } = unitNames(pool);
-    const hasTimer = !isNoScrub(given.scrub);
+    const hasTimer = !isNoScrub(options.scrubCalendar);
     const units = unitsOf(options)
       .filter(({ name }) => hasTimer || name !== timer)
       .map(({ name, text }) => ({ path: join(folder, name), text }));
@@ -92,6 +105,7 @@ Example:
       return output.result({ ...result, written: [], enabled: false });
     }
     if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
+    await checkRunningService(output, installed, options, enable);
     for (const { path, text } of units) {
       await replaceFile(path, text, 0o644);
       output.line(`wrote ${path}`);
@@ -114,24 +128,15 @@ Example:
       await rm(join(folder, timer));
     }
 
-    const start = ['enable', '--now', service];
-    if (hasTimer) start.push(timer);
-    if (await isManaged()) {
-      await systemctl(['daemon-reload']);
-    } else if (enable) {
-      refuse(
-        'ENOTCONN',
-        'systemd is not running, so nothing was enabled',
-        'The units were written. Enable them once systemd is running.',
-      );
-    }
+    const started = hasTimer ? [service, timer] : [service];
+    if (await isManaged()) await systemctl(['daemon-reload']);
     if (enable) {
-      await systemctl(start);
-      const how = serve ? 'served' : `mounted at ${options.mountpoint}`;
-      output.line(`Pool "${pool}" is ${how}, now and at every boot.`);
+      await enableService(output, options, started);
     } else {
-      output.line(`Start it now and at every boot: systemctl ${[...scope(), ...start].join(' ')}`);
+      const words = [...scope(), 'enable', '--now', ...started];
+      output.line(`Start it now and at every boot: systemctl ${words.join(' ')}`);
     }
+    if (!(await startsAtBoot())) output.warning(LINGER_WARNING);
     output.result({ ...result, written: [...units.map(({ path }) => path), ...helpers], enabled: enable });
   }),
   command('uninstall', "stop the service, unmount the pool and remove its units; the pool's data is kept", {
@@ -149,11 +154,53 @@ Example:
   ostraka systemd fstab photos /srv/photos >>/etc/fstab`,
   }).action(async ({ context, output, pool }, { mountpoint, options }) => {
     warnOfOptions(context, options, true);
-    const line = fstabLine(await unitOptions(context, pool, mountpoint, { options, scrub: 'monthly' }));
+    const line = fstabLine(await unitOptions(context, pool, mountpoint, { options }));
     output.fileText(line);
     output.result({ pool, mountpoint: resolve(mountpoint), line });
   }),
 ]);
+
+interface Choices {
+  readonly options: readonly string[];
+  readonly scrub?: string | undefined;
+  readonly credential?: string | undefined;
+}
+
+/** Takes what was not given from the installed units (I20). A key file goes into the context. */
+async function withKept(
+  context: Context,
+  pool: string,
+  installed: Installed,
+  given: Choices & { readonly isMounted: boolean },
+): Promise<Choices> {
+  const { encryption } = await readDefinition(context.folders, pool);
+  const givenKey = context.keyFile ?? parseMountOptions(given.options).keyFile ?? given.credential;
+  const key: UnitKey = encryption !== undefined && givenKey === undefined ? installed.key : {};
+  const options = given.isMounted ? keptMountOptions(installed.mountOptions, given.options) : [];
+  const kept = present(
+    options.length > 0 && `-o ${options.join(',')}`,
+    key.file !== undefined && `--key-file ${shellWord(key.file)}`,
+    key.credential !== undefined && `--credential ${shellWord(key.credential)}`,
+    given.scrub === undefined && `--scrub ${shellWord(installed.scrub)}`,
+  );
+  if (kept.length > 0) context.output.note(`These options of the installed units stay: ${kept.join(' ')}`);
+  context.keyFile ??= key.file;
+  return {
+    options: [...options, ...given.options],
+    scrub: given.scrub ?? installed.scrub,
+    credential: given.credential ?? key.credential,
+  };
+}
+
+function warnOfDropped({ output }: Context, installed: Installed, { mountOptions, environment }: UnitOptions): void {
+  const remaining = splitMountOptions([mountOptions]);
+  const options = splitMountOptions([installed.mountOptions]).filter((option) => !remaining.includes(option));
+  if (options.length > 0) output.warning(`the service loses these mount options: ${options.join(', ')}.`);
+  const variables = installed.variables.filter((name) => !(name in environment));
+  if (variables.length > 0) {
+    output.warning(`the service loses these variables, because they are not set now: ${variables.join(', ')}.`);
+  }
+}
 
 /** Returns the environment of the units. Keys stay out, because every user can read a unit. */
 function unitEnvironment({ output }: Context, hasStores: boolean): Record<string, string> {
@@ -187,7 +234,7 @@ export async function unitOptions(
   context: Context,
   pool: string,
   mountpoint: string | undefined,
-  { options: optionLists, scrub: scrubCalendar, credential }: { options: string[]; scrub: string; credential?: string },
+  { options: optionLists, scrub: scrubCalendar = 'monthly', credential }: Choices,
 ): Promise<UnitOptions> {
   const { folders } = context;
   const scrubDays = isNoScrub(scrubCalendar) ? undefined : await checkScrubCalendar(scrubCalendar);
@@ -321,60 +368,6 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
   await recordSuccess(context, name, 'systemd-uninstall', { folder });
   if (managed) await systemctl(['daemon-reload']);
   output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });
-}
-
-/** Whether systemd runs this machine. The test is that of sd_booted(3). */
-export async function isManaged(): Promise<boolean> {
-  return stat('/run/systemd/system').then((found) => found.isDirectory(), orElse(false));
-}
-
-function scope(): string[] {
-  return ownUid() === 0 ? [] : ['--user'];
-}
-
-export function systemctl(args: readonly string[]): Promise<void> {
-  const units = args.filter((word) => word.includes('@')).flatMap((unit) => ['-u', unit]);
-  const journal = ['journalctl', ...scope(), '-e', ...units].join(' ');
-  return runProgram('systemctl', [...scope(), ...args], `For details, run: ${journal}`);
-}
-
-/**
- * Decides how the units get the key of an encrypted pool, and verifies a given key file. Returns undefined for a pool
- * without encryption.
- * @param credential the file of an encrypted systemd credential
- */
-async function unitKeyOf(
-  context: Context,
-  definition: PoolDefinition,
-  credential?: string,
-): Promise<UnitKey | undefined> {
-  const { name, encryption } = definition;
-  if (encryption === undefined) {
-    if (context.keyFile === undefined && credential === undefined) return undefined;
-    refuse('EINVAL', `a key was given, but pool "${name}" is not encrypted`);
-  }
-  if (credential !== undefined) {
-    const path = resolve(credential);
-    if (context.keyFile !== undefined) refuse('EINVAL', 'give either a key file or a credential, not both');
-    // systemd neither unquotes nor unescapes this setting.
-    if (/[\p{Cc}\\]|\s$/u.test(path)) {
-      throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
-    }
-    if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });
-    return { credential: path };
-  }
-  if (context.keyFile !== undefined) {
-    const file = await pathToRemember(context.keyFile);
-    await unlockPool(context, definition);
-    await checkKeyFilePlace(context, file, placesOf(definition));
-    return { file };
-  }
-  if (encryption.keyFile !== undefined) return {};
-  context.output.warning(
-    `pool "${name}" is encrypted, and cannot start at boot without a key. ` +
-      `Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
-  );
-  return { dropIn: true };
 }
 
 /** systemd accepts a name from the time zone database, or an abbreviation of the machine's own zone, such as CEST. */

@@ -16,10 +16,10 @@ import {
   compareSlotLists,
   sameSlots,
 } from '../../../base/crypto/key-slot-format.js';
-import { createSlot, newestAuthentic, openSlot, proveChange, type NewSlot } from '../../../base/crypto/key-slots.js';
+import { createSlot, newestAuthentic, proveChange, type NewSlot } from '../../../base/crypto/key-slots.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
 import { Secret } from '../../../base/crypto/secret.js';
-import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
@@ -37,7 +37,6 @@ import {
   checkKeyFilePlace,
   isTyped,
   readNewSecret,
-  readSecretFile,
   STANDARD_INPUT,
   pathToRemember,
   placesOf,
@@ -48,6 +47,7 @@ import { noun, command, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL } from '../../shared/parameters.js';
 import type { Work } from '../../shared/with-pool.js';
+import { warnOfBootKeys } from '../mounting/boot-keys.js';
 
 const CIPHER = 'aes-256-gcm';
 /** One slot stays free, because a new recovery key is added before the old one is removed. */
@@ -312,18 +312,6 @@ function warnOfOutdated(
   );
 }
 
-/** The next boot would otherwise be the first to notice. */
-async function warnOfRemembered({ context, definition }: Keyring, removed: KeySlot): Promise<void> {
-  const path = definition.encryption?.keyFile;
-  const secret = path === undefined ? undefined : await readSecretFile(path).catch(ignoreFailure);
-  if (secret !== undefined && (await openSlot(removed, definition.poolId, secret)) !== undefined) {
-    context.output.warning(
-      `the remembered key file ${path ?? ''} no longer unlocks the pool. ` +
-        `Run: ostraka encryption remember-key-file ${definition.name} --key-file FILE`,
-    );
-  }
-}
-
 /** Makes one atomic change, and reports it. */
 async function change(
   keyring: Keyring,
@@ -338,7 +326,7 @@ async function change(
   });
   warnOfOutdated(context, answer);
   if (remove !== undefined) {
-    await warnOfRemembered(keyring, remove);
+    await warnOfBootKeys(context, definition, remove);
     context.output.line(`Removed the key in slot ${remove.number} from pool "${definition.name}".`);
   }
   if (add !== undefined) context.output.line(`The new key of pool "${definition.name}" is in slot ${add.number}.`);

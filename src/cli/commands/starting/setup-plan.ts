@@ -19,7 +19,7 @@ import type { Context } from '../../shared/context.js';
 import { refuseKey } from '../backups/places.js';
 import { unitNames } from '../mounting/service-units.js';
 import { readText, unitFolder } from '../mounting/system.js';
-import { isManaged } from '../mounting/systemd.js';
+import { isManaged, LINGER_WARNING, startsAtBoot } from '../mounting/service-control.js';
 import { fstabLinesOf } from '../pools/destroy.js';
 import { isOff, type Answers, type Present } from './setup-questions.js';
 
@@ -108,7 +108,7 @@ async function mountStep(
   // A unit that exists may have options of its own.
   if (hasUnit) commands.push(run('systemctl', ...scope, 'enable', '--now', service));
   else commands.push(ostraka('systemd', 'install', name, mount, '--scrub', 'off', '--enable', ...key));
-  if (!isRoot) output.warning('the service of a user starts at boot only after "loginctl enable-linger".');
+  if (!(await startsAtBoot())) output.warning(LINGER_WARNING);
   return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };
 }
 

@@ -3,7 +3,7 @@
  * test/long/operations/systemd.test.ts boots a real one.
  */
 import t from 'tap';
-import { mkdir, readFile, readdir, stat, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, readdir, rename, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes } from '../../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, mountsToWaitFor } from '../../../../src/cli/commands/mounting/system.js';
@@ -226,6 +226,31 @@ t.test('install and uninstall', async (t) => {
     exitCodes.usage.code,
   );
   t.same(await readdir(units), []);
+});
+
+t.test('another install changes only what it is given', async (t) => {
+  const pool = await TestPool.create(t, { disks: 1, encrypt: true });
+  const units = join(pool.root, 'units');
+  const key = join(pool.root, 'a "100%" $$key\\n');
+  await rename(pool.keyFile, key);
+  const install = async (flags: string[], env = pool.env) => {
+    const words = ['systemd', 'install', pool.name, pool.mountpoint, '--unit-dir', units, '--json', ...flags];
+    const { stdout, stderr } = await pool.ostraka(words, { env });
+    const written = (JSON.parse(stdout) as { units: { text: string }[] }).units;
+    return { stderr, text: written.map(({ text }) => text).join('') };
+  };
+  const withoutKey = await install([], { ...pool.env, AWS_PROFILE: 'other' });
+  t.match(withoutKey.stderr, /may not start at boot with the remembered key file/);
+
+  const first = await install(['-o', 'noallow_other,ro,suid', '--key-file', key, '--scrub', 'Sun 03:00']);
+  t.match(first.stderr, /loses these variables.*AWS_PROFILE/);
+  t.equal((await install([])).text, first.text);
+
+  const changed = await install(['-o', 'rw,writethrough', '--scrub', 'off']);
+  t.match(changed.text, ' -o noallow_other,rw,writethrough --key-file ');
+  t.match(changed.stderr, 'loses these mount options: ro, suid.');
+  t.notMatch(changed.text, 'OnCalendar');
+  t.equal((await install([])).text, changed.text);
 });
 
 t.test('helpers of mount(8)', { skip: longOnly }, async (t) => {

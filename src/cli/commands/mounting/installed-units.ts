@@ -1,0 +1,82 @@
+/** Reads the choices of an earlier `ostraka systemd install` from its units, so that a later one can keep them. */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
+import { splitMountOptions } from '../../../pool/config/mount-options.js';
+import { credentialName } from '../../keys/key-context.js';
+import { unitNames, type UnitKey } from './service-units.js';
+
+export interface Installed {
+  readonly mountpoint: string | undefined;
+  readonly mountOptions: string;
+  readonly key: UnitKey;
+  /** A calendar event, or "off". */
+  readonly scrub: string;
+  /** The names of the environment variables. */
+  readonly variables: readonly string[];
+}
+
+/** The mount options that protect something, each with the option that ends it. */
+const PROTECTIONS = new Map([
+  ['ro', 'rw'],
+  ['noallow_other', 'allow_other'],
+  ['noexec', 'exec'],
+]);
+
+/** Returns the rest of each line that begins with `prefix`. */
+function valuesOf(unit: string, prefix: string): string[] {
+  const lines = unit.split('\n').filter((line) => line.startsWith(prefix));
+  return lines.map((line) => line.slice(prefix.length).replaceAll('%%', '%'));
+}
+
+/** Undoes the quoting of service-units.ts. */
+function wordsOf(value: string): string[] {
+  return [...value.matchAll(/"((?:[^"\\]|\\.)*)"|\S+/g)].map(([plain, quoted]) => {
+    const word = quoted?.replace(/\\(.)/g, (_, escaped: string) => (escaped === 'n' ? '\n' : escaped)) ?? plain;
+    return word.replaceAll('$$', '$');
+  });
+}
+
+function wordAfter(words: readonly string[], flag: string): string | undefined {
+  return words.includes(flag) ? words[words.indexOf(flag) + 1] : undefined;
+}
+
+/** Returns the key that a unit or a drop-in gives to the pool. */
+export function keyIn(unit: string, pool: string): UnitKey {
+  const name = credentialName(pool);
+  const words = valuesOf(unit, 'ExecStart=').flatMap(wordsOf);
+  const file = wordAfter(words, '--key-file') ?? valuesOf(unit, `LoadCredential=${name}:`).at(-1);
+  if (file !== undefined) return { file };
+  const credential = valuesOf(unit, `LoadCredentialEncrypted=${name}:`).at(-1);
+  return credential === undefined ? {} : { credential };
+}
+
+export async function readInstalled(folder: string, pool: string): Promise<Installed | undefined> {
+  const names = unitNames(pool);
+  const service = await readFile(join(folder, names.service), 'utf8').catch(ignoreAbsent);
+  // A masked unit is empty.
+  if (!service) return undefined;
+  const timer = await readFile(join(folder, names.timer), 'utf8').catch(ignoreAbsent);
+  const words = valuesOf(service, 'ExecStart=').flatMap(wordsOf);
+  const lastOperand = words[words.indexOf('--foreground') - 1];
+  const assignments = valuesOf(service, 'Environment=').flatMap(wordsOf);
+  return {
+    mountpoint: lastOperand === pool ? undefined : lastOperand,
+    mountOptions: wordAfter(words, '-o') ?? '',
+    key: keyIn(service, pool),
+    scrub: valuesOf(timer ?? '', 'OnCalendar=').at(-1) ?? 'off',
+    variables: assignments.map((each) => each.replace(/=.*/s, '')),
+  };
+}
+
+/** Given options replace the installed ones, but a protection ends only with its opposite (I20). */
+export function keptMountOptions(installed: string, lists: readonly string[]): string[] {
+  const earlier = splitMountOptions([installed]);
+  if (lists.length === 0) return earlier;
+  const given = splitMountOptions(lists);
+  return earlier.filter((option, at) => {
+    const opposite = PROTECTIONS.get(option);
+    if (opposite === undefined || given.includes(option)) return false;
+    return !given.includes(opposite) && !earlier.includes(opposite, at);
+  });
+}

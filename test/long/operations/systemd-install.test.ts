@@ -1,0 +1,50 @@
+/** Tests under a real systemd that `ostraka systemd install --enable` promises only what is true, now and at boot. */
+import t from 'tap';
+import { Container, cannotBoot } from '../../support/container.js';
+import { mainProgram } from '../../support/pool.js';
+
+t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, async (t) => {
+  const container = await Container.create(t);
+  await container.boot([]);
+  const prelude = `exec 2>&1; cd /root; ostraka() { ${process.execPath} ${mainProgram} "$@"; }`;
+  const sh = async (script: string): Promise<string> => {
+    const { stdout } = await container.run(['sh', '-ec', `${prelude}\n${script}`], { limitMs: 300_000 });
+    return stdout.replace(/\s+/g, ' ');
+  };
+  await sh(`
+    mkdir /mnt/a /srv/old /srv/new
+    umask 077
+    for key in one two; do
+      head -c 256 /dev/urandom >$key
+      systemd-creds encrypt --with-key=host --name=ostraka-p $key $key.cred
+    done
+    systemd-creds encrypt --with-key=host one unnamed.cred
+    ostraka init p --encrypt --key-file one --disk /mnt/a
+    ostraka systemd install p /srv/old --key-file one --enable`);
+
+  await t.test('a running mount is not reported as changed', async (t) => {
+    t.match(await sh('! ostraka systemd install p /srv/new --enable'), /Nothing was changed/);
+    t.match(await sh('! ostraka systemd install p /srv/old -o noallow_other --enable'), /Nothing was changed/);
+    t.match(await sh('ostraka systemd install p /srv/new'), /keeps them until "systemctl restart/);
+    t.match(await sh('! ostraka systemd install p /srv/new --enable'), /is not mounted at \/srv\/new/);
+  });
+
+  await t.test('a credential is verified', async (t) => {
+    t.match(await sh('! ostraka systemd install p /srv/new --credential unnamed.cred'), /cannot decrypt/);
+    t.match(await sh('ostraka systemd install p /srv/new --credential two.cred || echo "exit $?"'), /exit 6/);
+    await sh('ostraka systemd install p /srv/new --credential one.cred');
+  });
+
+  await t.test('the removal of a key that is used at boot gives a warning', async (t) => {
+    await container.write('/etc/fstab', 'p /srv/old ostraka noauto,key-file=/root/one 0 0\n');
+    const said = await sh('ostraka encryption change-passphrase p --key-file one --new-key-file two');
+    t.match(said, "the service's key /root/one.cred no longer unlocks the pool");
+    t.match(said, 'name a valid key in /etc/fstab');
+  });
+
+  await t.test('a service that systemd has given up starts again', async (t) => {
+    await sh('systemctl stop ostraka@p; for start in 1 2 3 4 5 6; do ! systemctl start ostraka@p; done || true');
+    t.match(await sh('ostraka systemd install p /srv/new --credential two.cred --enable'), /now and at every boot/);
+    t.match(await sh('findmnt /srv/new'), /fuse\.ostraka/);
+  });
+});
