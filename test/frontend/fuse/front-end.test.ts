@@ -2,13 +2,16 @@
  * Tests the FUSE front end without a kernel, including error mapping, malformed requests, interrupts, writes and flow
  * control.
  */
+import { constants } from 'node:fs';
 import t from 'tap';
 import type { Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { BRIEF_REQUESTS_MAX } from '../../../src/frontend/fuse/front-end.js';
-import { Opcode } from '../../../src/frontend/fuse/wire/protocol.js';
+import { Opcode, WriteFlag } from '../../../src/frontend/fuse/wire/protocol.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../../../src/frontend/limits.js';
 import type { Attributes } from '../../../src/engine/namespace/api/namespace.js';
+import { openPool, root } from '../../engine/namespace/fixture.js';
+import { until } from '../../support/pool.js';
 import { settled } from './fake-channel.js';
 import { bench, errno, message, name, words } from './front-end-bench.js';
 import { MemoryNamespace } from '../memory-namespace.js';
@@ -132,6 +135,18 @@ t.test('a write is copied before the batch ends and answered when it is done', a
   t.equal((await send(write(4)))[0]?.readUInt32LE(16), 5);
   t.equal(await content(), 'hello', 'also when set-id bits had to be cleared first');
   t.equal((await namespace.getattr(attributes.ino)).mode, 0o100775);
+});
+
+t.test("a write that clears set-id bits leaves the kernel's ctime", async (t) => {
+  const { namespace } = await openPool(t);
+  const { send } = bench(namespace);
+  const { attributes, handle } = await namespace.create(1, 'f', 0o4755, constants.O_RDWR, root);
+  const ctime = { seconds: 1000, nanoseconds: 0 };
+  await namespace.setattr(attributes.ino, { mtime: ctime, ctime }, root);
+  const header = words(handle, 0, 0, 0, 5, WriteFlag.KILL_SUIDGID, 0, 0, constants.O_DIRECT, 0);
+  await send(message(Opcode.WRITE, attributes.ino, Buffer.concat([header, Buffer.from('hello')])));
+  await until('it is written', async () => (await namespace.getattr(attributes.ino)).size === 5);
+  t.has(await namespace.getattr(attributes.ino), { mode: 0o100755, ctime });
 });
 
 t.test('set-id bits go with a new owner and with a truncation, directories keep theirs', async (t) => {

@@ -98,6 +98,8 @@ export interface AttributeChange {
   readonly atime?: Time | 'now';
   readonly mtime?: Time | 'now';
   readonly ctime?: Time;
+  /** The new mode belongs to a change of the content, which sets the times. */
+  readonly keepsCtime?: boolean;
   /** The attributes of chattr(1). They cannot be combined with other changes, and the caller checks the permission. */
   readonly chattr?: { readonly immutable: boolean; readonly appendOnly: boolean };
 }

@@ -31,7 +31,7 @@ import type { WriteBack } from '../write/write-back.js';
 interface Dated extends Pick<AttributeChange, 'size' | 'mode' | 'uid' | 'gid'> {
   /** Undefined if the request has no times, and only those implied by a new size or owner apply. */
   readonly times: GivenTimes | undefined;
-  readonly ctime: Time;
+  readonly ctime: Time | undefined;
   /** True if the mode, user or group changes. */
   readonly owned: boolean;
   /** The open file through which the change was requested. */
@@ -94,7 +94,8 @@ export class AttributeChanges {
     // The kernel sends the times of each unlinked file once more. Refusing them would make the next syncfs(2) fail.
     if (!owned && size === undefined && this.#isGone(ino)) return this.#files.attributes(ino);
     if (ctime !== undefined) this.#kernelCtimes.set(ino, ctime);
-    const dated: Dated = { size, mode, uid, gid, times, ctime: ctime ?? now, owned, handle };
+    const newCtime = wanted.keepsCtime === true ? undefined : (ctime ?? now);
+    const dated: Dated = { size, mode, uid, gid, times, ctime: newCtime, owned, handle };
     const changed = withRollback(
       () => this.#change(ino, dated, caller),
       () => {

@@ -52,7 +52,9 @@ function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): 
 export async function clearPrivileges(context: Context, request: Request, ino = request.ino): Promise<void> {
   const { namespace } = context;
   const mode = await modeWithoutPrivileges(namespace, ino, request);
-  if (mode !== undefined) await namespace.setattr(ino, { mode }, request);
+  // The kernel's flusher may have sent the times of this operation already, and would not send them again.
+  const keepsCtime = request.datesContent;
+  if (mode !== undefined) await namespace.setattr(ino, { mode, keepsCtime }, request);
   // The previous daemon may have died between clearing the bits and telling the kernel.
   if (mode !== undefined || request.isResent()) await context.dropAttributes(ino);
 }
