@@ -53,6 +53,11 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   t.match(refused.stderr, /is already mounted/);
   await pool.unmount();
 
+  const countBackups = async (): Promise<number> => {
+    const names = await Promise.all(pool.disks.map((disk) => readdir(join(disk, 'snapshots')).catch(() => [])));
+    return names.flat().length;
+  };
+  const backupsBefore = await countBackups();
   const again = join(pool.root, 'again.ostraka');
   await pool.ostraka(['index', 'export', pool.name, again]);
   const asked = await pool.ostraka(['index', 'import', pool.name, path], { mayFail: true });
@@ -81,8 +86,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   await pool.ostraka(['index', 'import', pool.name, again, '--yes']);
   await pool.mount();
   t.ok(pattern(1_000_000, 2).equals(await readFile(pool.at('new', 'later'))));
-  const snapshots = await Promise.all(pool.disks.map((disk) => readdir(join(disk, 'snapshots')).catch(() => [])));
-  t.equal(snapshots.flat().length, 4, 'each import took a snapshot before, on m + 1 disks');
+  t.equal((await countBackups()) - backupsBefore, 4, 'each import wrote an index backup first, on m + 1 disks');
 });
 
 t.test('to standard output, and only of this pool', async (t) => {
