@@ -1,4 +1,5 @@
 /** Builds the archive, which runs wherever it is unpacked. README.md explains its layout. */
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { packageRoot } from '../base/package-root.js';
 import { readManifest } from './licences.js';
@@ -26,9 +27,15 @@ export async function buildArchive(files: ProgramFiles, work: string, out: strin
   await tree.copyFolder(join(packageRoot, 'docs'), join(copy, 'docs'));
   await tree.write(join(copy, 'NOTICE'), `This folder also contains the following software.\n${files.notices}`);
 
-  // The links come last, so that an interrupted upgrade leaves the previous version in use.
-  const members = ['ostraka/copies', 'ostraka/current', 'ostraka/bin'];
-  const options = ['--owner=0', '--group=0', '--sort=name', '--no-recursion', 'ostraka', '--recursion'];
+  // On a full disk tar continues, and leaves empty files. The launchers come first and Node last, so that they notice.
+  const launchers = ['ostraka', 'daemon'];
+  const names = await readdir(join(tree.root, copy));
+  const others = names.filter((name) => !launchers.includes(name) && name !== 'node').sort();
+  const program = [...launchers, ...others, 'node'].map((name) => `ostraka/${copy}/${name}`);
+  // The links follow, so that an interrupted upgrade leaves the previous version in use.
+  const members = [...program, 'ostraka/current', 'ostraka/bin'];
+  const parents = ['ostraka', 'ostraka/copies', `ostraka/${copy}`];
+  const options = ['--owner=0', '--group=0', '--sort=name', '--no-recursion', ...parents, '--recursion'];
   const path = join(out, `ostraka-${version}-linux-${files.architecture}.tar.gz`);
   return publish(path, (temporary) => runTool('tar', ['-czf', temporary, ...options, ...members], work));
 }

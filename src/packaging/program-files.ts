@@ -28,12 +28,13 @@ const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/bundle/
 
 /**
  * Returns a script that runs Node with these arguments. It resolves its own path once, so that all files come from one
- * version.
+ * version. A shell would run an empty Node as a script that succeeds.
  */
 function launcher(args: readonly string[]): string {
   return `#!/bin/sh
 root=$(command -p readlink -ev -- "$0") || exit
 root=\${root%/*}
+[ -s "$root/node" ] || { echo "ostraka: $root is incomplete. Install it again." >&2; exit 1; }
 exec "$root/node" ${args.map((word) => `"${word}"`).join(' ')} "$@"
 `;
 }

@@ -9,7 +9,7 @@ import type { Log } from '../../base/log.js';
 import { exists } from '../../base/owned-files.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { reachDaemon } from '../socket/control-client.js';
-import type { Folders, PoolIdentity } from '../../pool/config/folders.js';
+import { ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
 import { EventStore, openTrouble } from '../monitoring/events/event-store.js';
 import { DAEMON_TROUBLE } from '../monitoring/events/tracker.js';
 import { Dispatcher, pendingFor } from '../monitoring/alerts/dispatcher.js';
@@ -37,9 +37,10 @@ export async function recordServiceFailure(
 ): Promise<boolean> {
   const store = await EventStore.open(folders, pool, log);
   if (store === undefined) return false;
+  const journal = ownUid() === 0 ? 'journalctl' : 'journalctl --user';
   const message =
     `The pool's service failed: ${causeOf(env)}. Another message follows when the pool runs again. ` +
-    `"journalctl -u ostraka@${pool.name}" shows the cause.`;
+    `"${journal} -u ostraka@${pool.name}" shows the cause.`;
   store.state.running = false;
   store.state.health = 'unknown';
   openTrouble(store.state, systemClock.now().seconds, DAEMON_TROUBLE, {

@@ -56,6 +56,9 @@ case $1 in
     reload_systemd
     hand_over_pools "${2:-}" || true
     remove_unused_copies || true
+    if [ -e /usr/local/bin/ostraka ] && [ "$(readlink -e /usr/local/bin/ostraka)" != /usr/bin/ostraka ]; then
+      say '/usr/local/bin/ostraka hides this command. Remove it, then run "ostraka systemd install" for each service.'
+    fi
     ;;
   abort-remove)
     [ -e "$root/current" ] || activate

@@ -72,6 +72,23 @@ t.test('the archive', { skip }, async (t) => {
     });
   }
 
+  await t.test('a full disk keeps the previous version in use, and an incomplete one fails', async (t) => {
+    const [guide = ''] = await codeBlocks('docs/start/upgrading.md', 'One machine', 'sh');
+    const upgrade = guide.replace(/^archive=.*/, 'archive=$$1').replaceAll('/opt', 'small');
+    const script = `mkdir small
+      mount -t tmpfs -o size=1M tmpfs small
+      mkdir small/ostraka
+      ln -s copies/previous small/ostraka/current
+      ${upgrade}
+      readlink small/ostraka/current
+      tar -xf "$1" -C small
+      small/ostraka/bin/ostraka --version 2>&1
+      echo "exit $?"`;
+    const options = { cwd: await scratchFolder(t), limitMs: LIMIT_MS };
+    const { stdout } = await run('unshare', [...PRIVATE, 'bash', '-c', script, 'bash', archive.path], options);
+    t.match(stdout, /^copies\/previous\n.* is incomplete.*\nexit 1\n$/);
+  });
+
   await t.test('units and keepers follow an upgrade, below a path with a space', async (t) => {
     const container = await Container.create(t);
     await container.boot([{ from: out, to: '/packages' }], { withProject: false });
@@ -93,6 +110,7 @@ t.test('the archive', { skip }, async (t) => {
       mount -t ostraka byhand /srv/byhand`);
     t.equal(await sh('grep -l /copies/ /etc/systemd/system/ostraka*@*.* /sbin/*mount*ostraka || true'), '');
 
+    t.notMatch(await sh('! ostraka doctor service'), /another installation/);
     const first = await sh('readlink -e /link/ostraka/current');
     const next = `${HOME}/ostraka/copies/next/node`;
     await sh(`exec 3>/srv/service/log 4>/srv/byhand/log

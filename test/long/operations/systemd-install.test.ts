@@ -1,5 +1,6 @@
 /** Tests under a real systemd that `ostraka systemd install --enable` promises only what is true, now and at boot. */
 import t from 'tap';
+import { unitsOf } from '../../../src/cli/commands/mounting/service-units.js';
 import { Container, cannotBoot } from '../../support/container.js';
 import { mainProgram } from '../../support/pool.js';
 
@@ -46,5 +47,32 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
     await sh('systemctl stop ostraka@p; for start in 1 2 3 4 5 6; do ! systemctl start ostraka@p; done || true');
     t.match(await sh('ostraka systemd install p /srv/new --credential two.cred --enable'), /now and at every boot/);
     t.match(await sh('findmnt /srv/new'), /fuse\.ostraka/);
+  });
+
+  await t.test('a unit that names another program gives a warning', async (t) => {
+    const useProgram = (path: string): Promise<string> =>
+      sh(`sed -i 's,^ExecStart=.* mount ,ExecStart=${path} mount ,' /etc/systemd/system/ostraka@p.service`);
+    t.notMatch(await sh('! ostraka doctor p'), /systemd install" again/);
+    await useProgram('/bin/true');
+    t.match(await sh('ostraka restart p'), 'runs another installation: /bin/true.');
+    await useProgram('/opt/gone');
+    t.match(await sh('! ostraka doctor p'), 'cannot start again, because /opt/gone is missing');
+  });
+
+  await t.test('a pool without S3 is not called served', async (t) => {
+    const said = await sh('systemctl stop ostraka@p; ostraka systemd install p --serve --enable');
+    t.match(said, /S3 is not enabled yet.*is running without a mount and without S3/);
+  });
+
+  await t.test("a user's unit waits for a disk that the system is still mounting", async (t) => {
+    const unused = { mountpoint: undefined, mountOptions: '', folders: [], command: [], environment: {} };
+    const [unit] = unitsOf({ ...unused, pool: 'p', scrubCalendar: '', user: true, diskMounts: ['/mnt/la-te'] });
+    const wait = /^ExecStartPre=-timeout .*/m.exec(unit?.text ?? '')?.[0];
+    const service = (name: string, lines: string): Promise<void> =>
+      container.write(`/etc/systemd/system/${name}.service`, `[Service]\nType=oneshot\n${lines}\n`);
+    await service('slow', 'RemainAfterExit=yes\nExecStart=sleep 10');
+    await service('waiting', `User=daemon\n${wait}\nExecStart=findmnt /mnt/la-te`);
+    await container.write('/etc/fstab', 'tmpfs /mnt/la-te tmpfs nofail,x-systemd.requires=slow.service 0 0\n');
+    await t.resolves(sh('systemctl daemon-reload; systemctl start --no-block /mnt/la-te; systemctl start waiting'));
   });
 });

@@ -7,6 +7,7 @@ import { remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, repeated } from '../../shared/parameters.js';
+import { warnOfOtherProgram } from '../mounting/service-control.js';
 
 function printPoint(output: Output, { id, state, message, command, partition }: Point): void {
   const { red, green, yellow, cyan } = output.colours;
@@ -49,7 +50,8 @@ fault that nobody hears of. A point is covered by what the pool has observed,
 and not by a setting alone. The exit code is 7 while a point is open, unless an
 option has changed one.`,
   examples: ['photos', 'photos --dismiss off-site'],
-}).action(async ({ output, pool, partitions, open }, { dismiss = [], undismiss = [] }) => {
+}).action(async ({ output, pool, partitions, open, remote }, { dismiss = [], undismiss = [] }) => {
+  if (remote === undefined) await warnOfOtherProgram(output, pool);
   const changes = [
     ...dismiss.map((id) => ({ id, dismissed: true })),
     ...undismiss.map((id) => ({ id, dismissed: false })),

@@ -7,6 +7,8 @@ import { credentialName } from '../../keys/key-context.js';
 import { unitNames, type UnitKey } from './service-units.js';
 
 export interface Installed {
+  /** The words that run `ostraka`. */
+  readonly command: readonly string[];
   readonly mountpoint: string | undefined;
   readonly mountOptions: string;
   readonly key: UnitKey;
@@ -60,7 +62,9 @@ export async function readInstalled(folder: string, pool: string): Promise<Insta
   const words = valuesOf(service, 'ExecStart=').flatMap(wordsOf);
   const lastOperand = words[words.indexOf('--foreground') - 1];
   const assignments = valuesOf(service, 'Environment=').flatMap(wordsOf);
+  const verbAt = words.findIndex((word) => word === 'mount' || word === 'serve');
   return {
+    command: words.slice(0, Math.max(1, verbAt)),
     mountpoint: lastOperand === pool ? undefined : lastOperand,
     mountOptions: wordAfter(words, '-o') ?? '',
     key: keyIn(service, pool),

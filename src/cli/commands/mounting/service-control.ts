@@ -1,16 +1,19 @@
 /** Asks the running systemd about a pool's service, and starts it. */
-import { stat } from 'node:fs/promises';
+import { realpath, stat } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
+import { packageRoot } from '../../../base/package-root.js';
 import { mountsAt } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { ownUid } from '../../../pool/config/folders.js';
+import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
-import type { Installed } from './installed-units.js';
+import { askDaemon } from '../../shared/with-pool.js';
+import { readInstalled, type Installed } from './installed-units.js';
 import { unitNames, type UnitOptions } from './service-units.js';
-import { runProgram } from './system.js';
+import { ownCommand, runProgram, unitFolder } from './system.js';
 
 export const LINGER_WARNING =
   'the service of a user starts at boot, and runs on after a logout, only after "loginctl enable-linger".';
@@ -62,6 +65,23 @@ export async function checkRunningService(
   output.warning(`${message}. It keeps them until "${commandText('restart', pool)}".`);
 }
 
+/** A service whose program is gone cannot even send an alert, and nothing else shows that before its next start. */
+export async function warnOfOtherProgram(output: Output, pool: string): Promise<void> {
+  const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreFailure);
+  if (installed === undefined) return;
+  const paths = installed.command.filter((word) => word.startsWith('/'));
+  const real = await Promise.all(paths.map((path) => realpath(path).catch(ignoreFailure)));
+  const isOwn = real.at(-1)?.startsWith(`${packageRoot}/`) === true || paths.at(-1) === ownCommand().at(-1);
+  const remedy = 'Run "ostraka systemd install" again.';
+  if (real.includes(undefined)) {
+    output.warning(`the service cannot start again, because ${paths[real.indexOf(undefined)]} is missing. ${remedy}`);
+  } else if (!isOwn) {
+    output.warning(
+      `the next start of the service runs another installation: ${installed.command.join(' ')}. ${remedy}`,
+    );
+  }
+}
+
 async function isMountedAt(pool: string, mountpoint: string): Promise<boolean> {
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
@@ -71,8 +91,8 @@ async function isMountedAt(pool: string, mountpoint: string): Promise<boolean> {
 
 /** @throws OperatingError if the pool does not run as the units say afterwards */
 export async function enableService(
-  output: Output,
-  { pool, mountpoint }: UnitOptions,
+  context: Context,
+  { pool, mountpoint, partitions }: UnitOptions,
   units: readonly string[],
 ): Promise<void> {
   if (!(await isManaged())) {
@@ -92,7 +112,16 @@ export async function enableService(
       `Run "${commandText('restart', pool)}". "${commandText('cat', pool)}" shows whether a drop-in overrides the unit.`,
     );
   }
-  const how = mountpoint === undefined ? 'served' : `mounted at ${mountpoint}`;
+
+  const { output } = context;
+  let how = mountpoint === undefined ? 'served' : `mounted at ${mountpoint}`;
+  // A node has a status only once the partitions have their leaders.
+  const status = partitions === undefined ? await askDaemon(context, pool, { verb: 'status' }) : undefined;
+  for (const { message } of status?.problems ?? []) output.warning(message);
+  if (status !== undefined && mountpoint === undefined && !status.s3?.endpoint) {
+    how = 'running without a mount and without S3';
+    if (!status.s3) output.warning(`S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);
+  }
   const when = (await startsAtBoot()) ? 'at every boot' : 'whenever you are logged in';
   output.line(`Pool "${pool}" is ${how}, now and ${when}.`);
 }

@@ -139,6 +139,17 @@ function mounts({ diskMounts, folders, mountpoint, stores }: UnitOptions): strin
   ];
 }
 
+/** Returns the [Service] settings with which a user's service waits for its disks. */
+function userWaitLines({ diskMounts, user }: UnitOptions): string[] {
+  if (!user || diskMounts.length === 0) return [];
+  const script = 'while systemctl show --value -p Job -- "$@" | grep -q "[1-9]"; do sleep 2; done';
+  const words = ['timeout', '9m', 'sh', '-c', script, 'sh', ...diskMounts.map(mountUnitName)];
+  return [
+    "# A user's service manager does not know which disks the system is still mounting, so After= does not wait for them.",
+    `ExecStartPre=-${commandLine(words)}`,
+  ];
+}
+
 const CONTAINER_ENGINES = ['docker', 'containerd', 'podman', 'podman-restart'];
 /** Distributions have different names for Samba's service. */
 const FILE_SERVERS = ['smbd', 'smb', 'nfs-ganesha'];
@@ -257,6 +268,7 @@ function serviceText(options: UnitOptions): string {
     'NotifyAccess=main',
     environmentLines(options),
     credentialLines(options),
+    userWaitLines(options),
     '# Stop a scrub that has opened the unmounted pool. If it does not release the disks in time, the next start attempt succeeds.',
     `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
     `ExecStart=${commandLine(start)}`,

@@ -131,7 +131,7 @@ Example:
     const started = hasTimer ? [service, timer] : [service];
     if (await isManaged()) await systemctl(['daemon-reload']);
     if (enable) {
-      await enableService(output, options, started);
+      await enableService(context, options, started);
     } else {
       const words = [...scope(), 'enable', '--now', ...started];
       output.line(`Start it now and at every boot: systemctl ${words.join(' ')}`);

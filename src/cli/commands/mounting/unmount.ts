@@ -26,6 +26,7 @@ import { ticking } from '../../shared/progress.js';
 import { present } from '../../shared/values.js';
 import { closing, withDaemon } from '../../shared/with-pool.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
+import { warnOfOtherProgram } from './service-control.js';
 
 /** The interval between progress notes. Most unmounts end before the first one. */
 const PROGRESS_INTERVAL_MS = 2000;
@@ -214,6 +215,7 @@ three seconds to finish.`,
       `the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`,
     );
   }
+  await warnOfOtherProgram(output, pool);
   output.line(`Restarted the daemon of pool "${pool}" in ${seconds.toFixed(1)} s.`);
   output.result({ pool, seconds, remounted });
 });
