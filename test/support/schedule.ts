@@ -29,8 +29,8 @@ const DURATIONS = 'test/support/durations.json';
 const DEFAULT_SECONDS = { everyday: 3, long: 200 };
 /** With four files at a time, this is just under ten minutes. */
 export const QUICK_SECONDS_MAX = 2350;
-/** With four files at a time, this is about 15 minutes, after some for its programs. All of CI may take 45. */
-export const SHARE_SECONDS_MAX = 3600;
+/** With four files at a time, this is about 13 minutes, after some for its programs. All of CI may take 45. */
+export const SHARE_SECONDS_MAX = 3000;
 /** Every share uses the installed package as a user does. */
 export const JOURNEY = 'long/journey/journey';
 /**

@@ -1,7 +1,6 @@
 /** Provides a front end without a kernel, and builds requests for it. */
 import { FuseFrontEnd, type FrontEndOptions } from '../../../src/frontend/fuse/front-end.js';
 import { FakeChannel, settled } from './fake-channel.js';
-import type { MemoryNamespace } from '../memory-namespace.js';
 import { standingClock } from './session.js';
 
 let unique = 100;
@@ -30,7 +29,7 @@ export interface Bench {
   readonly send: (...messages: Buffer[]) => Promise<Buffer[]>;
 }
 
-export function bench(namespace: MemoryNamespace, more: Partial<FrontEndOptions> = {}): Bench {
+export function bench(namespace: FrontEndOptions['namespace'], more: Partial<FrontEndOptions> = {}): Bench {
   const channel = new FakeChannel();
   const invalidated: number[] = [];
   const logs: string[] = [];
