@@ -179,7 +179,9 @@ export class MembershipChanger {
       const { members } = this.membership;
       const { role, state, zone } = this.member(old);
       if (role === 'witness') {
-        throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`);
+        throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`, {
+          hint: `Run "ostraka disk remove ${this.membership.poolName} ${old}". The pool creates a new witness if it needs one.`,
+        });
       }
       let next: MemberState = state;
       if (state === 'active') next = this.#canBeRead(old) ? 'draining' : 'failed';

@@ -21,11 +21,15 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
     done
     systemd-creds encrypt --with-key=host one unnamed.cred
     ostraka init p --encrypt --key-file one --disk /mnt/a
-    ostraka systemd install p /srv/old --key-file one --enable`);
+    ostraka mount p /srv/old --key-file one`);
+  t.match(await sh('! ostraka systemd install p /srv/old --key-file one --enable'), /not as its service/);
+  await sh('ostraka stop p; ostraka systemd install p /srv/old --enable');
 
   await t.test('a running mount is not reported as changed', async (t) => {
     t.match(await sh('! ostraka systemd install p /srv/new --enable'), /Nothing was changed/);
     t.match(await sh('! ostraka systemd install p /srv/old -o noallow_other --enable'), /Nothing was changed/);
+    await sh('ostraka systemd install p /srv/old -o ro,noallow_other,writethrough');
+    t.match(await sh('! ostraka systemd install p /srv/old --enable'), 'without ro, noallow_other, writethrough');
     t.match(await sh('ostraka systemd install p /srv/new'), /keeps them until "systemctl restart/);
     t.match(await sh('! ostraka systemd install p /srv/new --enable'), /is not mounted at \/srv\/new/);
   });
@@ -33,6 +37,9 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   await t.test('a credential is verified', async (t) => {
     t.match(await sh('! ostraka systemd install p /srv/new --credential unnamed.cred'), /cannot decrypt/);
     t.match(await sh('ostraka systemd install p /srv/new --credential two.cred || echo "exit $?"'), /exit 6/);
+    await sh('cp one.cred /srv/old; cp one /run');
+    t.match(await sh('! ostraka systemd install p /srv/new --credential /srv/old/one.cred'), /inside the pool/);
+    t.match(await sh('ostraka systemd install p /srv/new --key-file /run/one'), /may be gone at the next boot/);
     await sh('ostraka systemd install p /srv/new --credential one.cred');
   });
 
@@ -45,7 +52,7 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
 
   await t.test('a service that systemd has given up starts again', async (t) => {
     await sh('systemctl stop ostraka@p; for start in 1 2 3 4 5 6; do ! systemctl start ostraka@p; done || true');
-    t.match(await sh('ostraka systemd install p /srv/new --credential two.cred --enable'), /now and at every boot/);
+    t.match(await sh('ostraka systemd install p /srv/new --credential two.cred --enable'), 'now and at every boot.');
     t.match(await sh('findmnt /srv/new'), /fuse\.ostraka/);
   });
 

@@ -1,6 +1,6 @@
 /** Finds and verifies the keys that unlock a pool at boot. The next boot would otherwise be the first to try them. */
 import { execFile } from 'node:child_process';
-import { readdir } from 'node:fs/promises';
+import { readdir, realpath } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { KeySlot } from '../../../base/crypto/key-slot-format.js';
 import { openSlot } from '../../../base/crypto/key-slots.js';
@@ -8,6 +8,7 @@ import { Secret } from '../../../base/crypto/secret.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { exists } from '../../../base/owned-files.js';
+import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
 import { isKnownMountOption, parseMountOptions, splitMountOptions } from '../../../pool/config/mount-options.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
@@ -45,6 +46,15 @@ async function verify({ folders }: Context, definition: PoolDefinition, key: Uni
   await unlock(definition, slotListsOf(disks), secret);
 }
 
+/** Returns whether a reboot or the system's clean-up deletes the file. Another program may put it back in time. */
+async function warnIfTemporary({ output }: Context, file: string): Promise<boolean> {
+  const path = await realpath(file).catch(orElse(file));
+  const type = mountOf(await mountTable(), path)?.type;
+  const isTemporary = type === 'tmpfs' || type === 'ramfs' || /^(\/var)?\/tmp\//.test(path);
+  if (isTemporary) output.warning(`the key ${path} is in a temporary place, and may be gone at the next boot.`);
+  return isTemporary;
+}
+
 /**
  * Decides how the units get the key of an encrypted pool, and verifies it. Returns undefined for a pool
  * without encryption.
@@ -69,13 +79,14 @@ export async function unitKeyOf(
     }
     if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });
     await verify(context, definition, { credential: path });
-    return { credential: path };
+    await checkKeyFilePlace(context, path, { ...placesOf(definition), directories: [] });
+    return { credential: path, isDoubtful: await warnIfTemporary(context, path) };
   }
   if (context.keyFile !== undefined) {
     const file = await pathToRemember(context.keyFile);
     await unlockPool(context, definition);
     await checkKeyFilePlace(context, file, placesOf(definition));
-    return { file };
+    return { file, isDoubtful: await warnIfTemporary(context, file) };
   }
   if (encryption.keyFile !== undefined) {
     const failure = await verify(context, definition, { file: encryption.keyFile }).catch(asOperatingError);
@@ -84,13 +95,13 @@ export async function unitKeyOf(
         `pool "${name}" may not start at boot with the remembered key file ${encryption.keyFile}: ${failure.message}.`,
       );
     }
-    return {};
+    return { isDoubtful: failure !== undefined || (await warnIfTemporary(context, encryption.keyFile)) };
   }
   context.output.warning(
     `pool "${name}" is encrypted, and cannot start at boot without a key. ` +
       `Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
   );
-  return { dropIn: true };
+  return { dropIn: true, isDoubtful: true };
 }
 
 interface BootKey extends UnitKey {

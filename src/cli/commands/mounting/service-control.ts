@@ -2,14 +2,17 @@
 import { realpath, stat } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
+import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { packageRoot } from '../../../base/package-root.js';
 import { mountsAt } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { ownUid } from '../../../pool/config/folders.js';
+import { parseMountOptions } from '../../../pool/config/mount-options.js';
 import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
+import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { readInstalled, type Installed } from './installed-units.js';
 import { unitNames, type UnitOptions } from './service-units.js';
@@ -36,6 +39,10 @@ export function systemctl(args: readonly string[]): Promise<void> {
 const commandText = (verb: string, pool: string): string =>
   ['systemctl', ...scope(), verb, unitNames(pool).service].join(' ');
 
+function isActive(pool: string): Promise<boolean> {
+  return systemctl(['is-active', unitNames(pool).service]).then(() => true, orElse(false));
+}
+
 /** Whether this user's service manager runs without a login. */
 export async function startsAtBoot(): Promise<boolean> {
   if (ownUid() === 0) return true;
@@ -58,8 +65,7 @@ export async function checkRunningService(
   const earlier = installed ?? { mountpoint: `/srv/${pool}`, mountOptions: '' };
   if (earlier.mountpoint === mountpoint && earlier.mountOptions === mountOptions) return;
   if (!(await isManaged())) return;
-  const isActive = await systemctl(['is-active', unitNames(pool).service]).then(() => true, orElse(false));
-  if (!isActive) return;
+  if (!(await isActive(pool))) return;
   const message = `the service of pool "${pool}" is running with another mount point or other mount options`;
   if (isWantedNow) refuse('EBUSY', message, `Nothing was changed. Run "${commandText('stop', pool)}" first.`);
   output.warning(`${message}. It keeps them until "${commandText('restart', pool)}".`);
@@ -82,19 +88,33 @@ export async function warnOfOtherProgram(output: Output, pool: string): Promise<
   }
 }
 
-async function isMountedAt(pool: string, mountpoint: string): Promise<boolean> {
+/** Says how the running mount differs from that of the unit, if it does. */
+async function mountDifference(
+  { pool, mountpoint, mountOptions, user }: UnitOptions,
+  status: StatusReport | undefined,
+): Promise<string | undefined> {
+  if (mountpoint === undefined) return status?.mountpoint ? `is still mounted at ${status.mountpoint}` : undefined;
   const physical = await pathResolver();
   const { path } = await physical(mountpoint);
-  const mounts = await mountsAt(path);
-  return mounts.at(-1)?.source === pool;
+  const mount = (await mountsAt(path)).at(-1);
+  if (mount?.source !== pool) return `is not mounted at ${mountpoint}`;
+
+  const wanted = parseMountOptions([mountOptions]);
+  const shown = `${mount.flags},${mount.options}`.split(',');
+  const lacking = present(
+    wanted.readOnly && !shown.includes('ro') && 'ro',
+    wanted.noExec && !shown.includes('noexec') && 'noexec',
+    !wanted.setId && !shown.includes('nosuid') && 'nosuid',
+    !wanted.devices && !shown.includes('nodev') && 'nodev',
+    wanted.allowOther === true && !shown.includes('allow_other') && 'allow_other',
+    !(wanted.allowOther ?? !user) && shown.includes('allow_other') && 'noallow_other',
+    wanted.writeThrough && status?.front_end?.flags.includes('WRITEBACK_CACHE') === true && 'writethrough',
+  );
+  return lacking.length === 0 ? undefined : `is mounted without ${lacking.join(', ')}`;
 }
 
 /** @throws OperatingError if the pool does not run as the units say afterwards */
-export async function enableService(
-  context: Context,
-  { pool, mountpoint, partitions }: UnitOptions,
-  units: readonly string[],
-): Promise<void> {
+export async function enableService(context: Context, options: UnitOptions, units: readonly string[]): Promise<void> {
   if (!(await isManaged())) {
     refuse(
       'ENOTCONN',
@@ -102,26 +122,37 @@ export async function enableService(
       'The units were written. Enable them once systemd is running.',
     );
   }
+  const { pool, mountpoint, partitions } = options;
+  // A node has a status only once the partitions have their leaders.
+  const askStatus = async (): Promise<StatusReport | undefined> =>
+    partitions === undefined ? askDaemon(context, pool, { verb: 'status' }) : undefined;
+  const byHand = (await isActive(pool)) ? undefined : await askStatus().catch(ignoreFailure);
+  if (byHand?.work === null && (byHand.mountpoint !== null || byHand.state === 'served')) {
+    const hint = `The units were written. Run "ostraka stop ${pool}", and repeat this command.`;
+    refuse('EBUSY', `pool "${pool}" is already running, but not as its service`, hint);
+  }
+
   // systemd refuses a start after too many failed ones. The reset fails for a unit that it has not loaded yet.
   await systemctl(['reset-failed', unitNames(pool).service]).catch(ignoreFailure);
   await systemctl(['enable', '--now', ...units]);
-  if (mountpoint !== undefined && !(await isMountedAt(pool, mountpoint))) {
+  const status = await askStatus();
+  const difference = await mountDifference(options, status);
+  if (difference !== undefined) {
     refuse(
       'EBUSY',
-      `the service is running, but pool "${pool}" is not mounted at ${mountpoint}`,
+      `the service is running, but pool "${pool}" ${difference}`,
       `Run "${commandText('restart', pool)}". "${commandText('cat', pool)}" shows whether a drop-in overrides the unit.`,
     );
   }
 
   const { output } = context;
   let how = mountpoint === undefined ? 'served' : `mounted at ${mountpoint}`;
-  // A node has a status only once the partitions have their leaders.
-  const status = partitions === undefined ? await askDaemon(context, pool, { verb: 'status' }) : undefined;
   for (const { message } of status?.problems ?? []) output.warning(message);
   if (status !== undefined && mountpoint === undefined && !status.s3?.endpoint) {
     how = 'running without a mount and without S3';
     if (!status.s3) output.warning(`S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);
   }
   const when = (await startsAtBoot()) ? 'at every boot' : 'whenever you are logged in';
-  output.line(`Pool "${pool}" is ${how}, now and ${when}.`);
+  const condition = options.key?.isDoubtful === true ? ', if it has its key then' : '';
+  output.line(`Pool "${pool}" is ${how}, now and ${when}${condition}.`);
 }

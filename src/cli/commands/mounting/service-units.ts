@@ -21,6 +21,8 @@ export interface UnitKey {
   readonly credential?: string;
   /** The operator is expected to load the credential in a drop-in. */
   readonly dropIn?: true;
+  /** The key may be missing at boot. */
+  readonly isDoubtful?: boolean;
 }
 
 export interface UnitOptions {
