@@ -85,7 +85,8 @@ void t.test('moves with stores that fail', { skip: lacksEtcd(), timeout: 900_000
       const result = await node.ostraka(['bucket', ...words], true);
       t.match(result, cause === undefined ? { code: 0 } : { code: 5, stderr: cause });
       if (cause !== undefined) {
-        t.match(await node.ostraka(['status', CLUSTER, '--all'], true), { stdout: /the move of a bucket/ });
+        // With --all, only the worst few problems of partition 0 would be shown.
+        t.match(await node.ostraka(['status', CLUSTER], true), { stdout: /the move of a bucket/ });
       }
       if (isReadable) t.same(await contents(client, Bucket), expected);
       proxy.always = ({ forward }) => forward();
