@@ -5,7 +5,7 @@ import { shellWord } from '../../base/printable.js';
 import { configuredMountpoints } from '../../pool/config/fstab.js';
 import { HeldDirectory } from '../../data/disk/device/held-directory.js';
 import { isDirectoryAddress, liesIn } from '../../data/disk/object/directory-address.js';
-import { type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { isInMemory, type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import type { Host } from '../api/host.js';
 
@@ -48,7 +48,7 @@ export function judgeDirectory(
   if (disk !== undefined) {
     warnings.push(`${path} is on the same file system as the pool's disk ${disk}, and would be lost with it.`);
   }
-  if (/^(tmpfs|ramfs)$/.test(type)) {
+  if (isInMemory(mounts, path)) {
     warnings.push(`${path} is in memory, so the backup is lost when this machine restarts.`);
   }
   if (!isEncrypted && /^(vfat|exfat|ntfs3?|fuseblk|cifs|smb3)$/.test(type)) {

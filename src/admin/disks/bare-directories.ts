@@ -5,7 +5,7 @@ import { OperatingError, refuse } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
 import { configuredMountpoints } from '../../pool/config/fstab.js';
 import { liesIn } from '../../data/disk/object/directory-address.js';
-import { type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
+import { isInMemory, type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 
 /** The image and most runtimes set this variable. A shell in a development container may well use its own files. */
@@ -65,7 +65,7 @@ export async function fleetingDirectories(
       : disks.find((each) => mountOf(mounts, each)?.device === mountOf(mounts, path)?.device);
     if (disk !== undefined) {
       found.set(directory, `is on the file system of the disk ${disk}, and is lost with it`);
-    } else if (/^(tmpfs|ramfs)$/.test(mountOf(mounts, path)?.type ?? '')) {
+    } else if (isInMemory(mounts, path)) {
       found.set(directory, 'is in memory, so a reboot loses it');
     } else if (needsVolume && isNoVolume(mounts, path)) {
       found.set(directory, 'is on no volume, so it is lost with the container');

@@ -89,6 +89,12 @@ export function mountOf(table: readonly MountEntry[], path: string): MountEntry 
   return above.sort((a, b) => a.mountpoint.length - b.mountpoint.length).at(-1);
 }
 
+/** Whether the path's file system loses its content at a reboot. */
+export function isInMemory(table: readonly MountEntry[], path: string): boolean {
+  const type = mountOf(table, path)?.type;
+  return type === 'tmpfs' || type === 'ramfs';
+}
+
 /** All mounts at exactly this path, the visible one last. */
 export async function mountsAt(path: string): Promise<MountEntry[]> {
   const wanted = await tablePath(path);

@@ -12,14 +12,17 @@ interface FstabLine {
   readonly options: readonly string[];
 }
 
+const unescaped = (field: string): string =>
+  field.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
+
 /** Parses fstab(5). Mount points lose a trailing slash. */
 export function fstabLines(text: string): FstabLine[] {
   const lines: FstabLine[] = [];
   for (const line of text.split('\n')) {
     const [source = '', mountpoint, , options = ''] = line.trim().split(/[ \t]+/);
     if (source === '' || source.startsWith('#') || mountpoint === undefined) continue;
-    const path = mountpoint.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
-    lines.push({ source, mountpoint: normalize(path).replace(/(?<=.)\/$/, ''), options: options.split(',') });
+    const path = normalize(unescaped(mountpoint)).replace(/(?<=.)\/$/, '');
+    lines.push({ source, mountpoint: path, options: unescaped(options).split(',') });
   }
   return lines;
 }

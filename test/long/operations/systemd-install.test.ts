@@ -44,16 +44,22 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   });
 
   await t.test('the removal of a key that is used at boot gives a warning', async (t) => {
-    await container.write('/etc/fstab', 'p /srv/old ostraka noauto,key-file=/root/one 0 0\n');
+    await container.write('/etc/fstab', 'p /srv/old ostraka noauto,key-file=/root/key\\040one 0 0\n');
+    await sh('cp one "key one"');
     const said = await sh('ostraka encryption change-passphrase p --key-file one --new-key-file two');
     t.match(said, "the service's key /root/one.cred no longer unlocks the pool");
-    t.match(said, 'name a valid key in /etc/fstab');
+    t.match(said, /key one no longer unlocks the pool.*name a valid key in \/etc\/fstab/);
   });
 
   await t.test('a service that systemd has given up starts again', async (t) => {
     await sh('systemctl stop ostraka@p; for start in 1 2 3 4 5 6; do ! systemctl start ostraka@p; done || true');
     t.match(await sh('ostraka systemd install p /srv/new --credential two.cred --enable'), 'now and at every boot.');
     t.match(await sh('findmnt /srv/new'), /fuse\.ostraka/);
+  });
+
+  await t.test('a mount that still has a removed option is not reported as changed', async (t) => {
+    await sh('ostraka systemd install p /srv/new -o rw,allow_other');
+    t.match(await sh('! ostraka systemd install p /srv/new --enable'), 'without rw, allow_other, the write-back cache');
   });
 
   await t.test('a unit that names another program gives a warning', async (t) => {

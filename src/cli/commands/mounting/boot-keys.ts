@@ -8,7 +8,7 @@ import { Secret } from '../../../base/crypto/secret.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { exists } from '../../../base/owned-files.js';
-import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
+import { isInMemory, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
 import { isKnownMountOption, parseMountOptions, splitMountOptions } from '../../../pool/config/mount-options.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
@@ -49,8 +49,7 @@ async function verify({ folders }: Context, definition: PoolDefinition, key: Uni
 /** Returns whether a reboot or the system's clean-up deletes the file. Another program may put it back in time. */
 async function warnIfTemporary({ output }: Context, file: string): Promise<boolean> {
   const path = await realpath(file).catch(orElse(file));
-  const type = mountOf(await mountTable(), path)?.type;
-  const isTemporary = type === 'tmpfs' || type === 'ramfs' || /^(\/var)?\/tmp\//.test(path);
+  const isTemporary = isInMemory(await mountTable(), path) || /^(\/var)?\/tmp\//.test(path);
   if (isTemporary) output.warning(`the key ${path} is in a temporary place, and may be gone at the next boot.`);
   return isTemporary;
 }

@@ -2,7 +2,12 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
-import { splitMountOptions } from '../../../pool/config/mount-options.js';
+import {
+  isKnownMountOption,
+  parseMountOptions,
+  splitMountOptions,
+  type MountOptions,
+} from '../../../pool/config/mount-options.js';
 import { credentialName } from '../../keys/key-context.js';
 import { unitNames, type UnitKey } from './service-units.js';
 
@@ -18,12 +23,12 @@ export interface Installed {
   readonly variables: readonly string[];
 }
 
-/** The mount options that protect something, each with the option that ends it. */
-const PROTECTIONS = new Map([
-  ['ro', 'rw'],
-  ['noallow_other', 'allow_other'],
-  ['noexec', 'exec'],
-]);
+/** The mount options that protect something. Others imply them, as `user` implies `noexec`. */
+const PROTECTIONS: readonly { option: string; opposite: string; holds: (options: MountOptions) => boolean }[] = [
+  { option: 'ro', opposite: 'rw', holds: ({ readOnly }) => readOnly },
+  { option: 'noallow_other', opposite: 'allow_other', holds: ({ allowOther }) => allowOther === false },
+  { option: 'noexec', opposite: 'exec', holds: ({ noExec }) => noExec },
+];
 
 /** Returns the rest of each line that begins with `prefix`. */
 function valuesOf(unit: string, prefix: string): string[] {
@@ -78,9 +83,8 @@ export function keptMountOptions(installed: string, lists: readonly string[]): s
   const earlier = splitMountOptions([installed]);
   if (lists.length === 0) return earlier;
   const given = splitMountOptions(lists);
-  return earlier.filter((option, at) => {
-    const opposite = PROTECTIONS.get(option);
-    if (opposite === undefined || given.includes(option)) return false;
-    return !given.includes(opposite) && !earlier.includes(opposite, at);
-  });
+  const before = parseMountOptions(earlier.filter(isKnownMountOption));
+  const after = parseMountOptions(given);
+  const lost = PROTECTIONS.filter(({ holds, opposite }) => holds(before) && !holds(after) && !given.includes(opposite));
+  return lost.map(({ option }) => option);
 }

@@ -101,14 +101,19 @@ async function mountDifference(
 
   const wanted = parseMountOptions([mountOptions]);
   const shown = `${mount.flags},${mount.options}`.split(',');
+  const lackOf = (isWanted: boolean, option: string, opposite: string): string | false => {
+    if (isWanted === shown.includes(option)) return false;
+    return isWanted ? option : opposite;
+  };
+  const cachesWrites = status?.front_end?.flags.includes('WRITEBACK_CACHE');
   const lacking = present(
-    wanted.readOnly && !shown.includes('ro') && 'ro',
-    wanted.noExec && !shown.includes('noexec') && 'noexec',
-    !wanted.setId && !shown.includes('nosuid') && 'nosuid',
-    !wanted.devices && !shown.includes('nodev') && 'nodev',
-    wanted.allowOther === true && !shown.includes('allow_other') && 'allow_other',
-    !(wanted.allowOther ?? !user) && shown.includes('allow_other') && 'noallow_other',
-    wanted.writeThrough && status?.front_end?.flags.includes('WRITEBACK_CACHE') === true && 'writethrough',
+    lackOf(wanted.readOnly, 'ro', 'rw'),
+    lackOf(wanted.noExec, 'noexec', 'exec'),
+    lackOf(user || !wanted.setId, 'nosuid', 'suid'),
+    lackOf(user || !wanted.devices, 'nodev', 'dev'),
+    lackOf(wanted.allowOther ?? !user, 'allow_other', 'noallow_other'),
+    wanted.writeThrough && cachesWrites === true && 'writethrough',
+    !wanted.writeThrough && wanted.binding === 'channel' && cachesWrites === false && 'the write-back cache',
   );
   return lacking.length === 0 ? undefined : `is mounted without ${lacking.join(', ')}`;
 }
@@ -136,6 +141,8 @@ export async function enableService(context: Context, options: UnitOptions, unit
   await systemctl(['reset-failed', unitNames(pool).service]).catch(ignoreFailure);
   await systemctl(['enable', '--now', ...units]);
   const status = await askStatus();
+  const { output } = context;
+  for (const { message } of status?.problems ?? []) output.warning(message);
   const difference = await mountDifference(options, status);
   if (difference !== undefined) {
     refuse(
@@ -145,9 +152,7 @@ export async function enableService(context: Context, options: UnitOptions, unit
     );
   }
 
-  const { output } = context;
   let how = mountpoint === undefined ? 'served' : `mounted at ${mountpoint}`;
-  for (const { message } of status?.problems ?? []) output.warning(message);
   if (status !== undefined && mountpoint === undefined && !status.s3?.endpoint) {
     how = 'running without a mount and without S3';
     if (!status.s3) output.warning(`S3 is not enabled yet. Run: ostraka s3 enable ${pool}`);

@@ -106,10 +106,9 @@ Example:
     }
     if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
     await checkRunningService(output, installed, options, enable);
-    for (const { path, text } of units) {
-      await replaceFile(path, text, 0o644);
-      output.line(`wrote ${path}`);
-    }
+    // The service comes last, because a service without a timer means "--scrub off" to the next installation.
+    for (const { path, text } of [...units].reverse()) await replaceFile(path, text, 0o644);
+    for (const { path } of units) output.line(`wrote ${path}`);
     await recordSuccess(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint });
     const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
     for (const path of helpers) output.line(`wrote ${path}`);

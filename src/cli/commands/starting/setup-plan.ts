@@ -108,7 +108,8 @@ async function mountStep(
   // A unit that exists may have options of its own.
   if (hasUnit) commands.push(run('systemctl', ...scope, 'enable', '--now', service));
   else commands.push(ostraka('systemd', 'install', name, mount, '--scrub', 'off', '--enable', ...key));
-  if (!(await startsAtBoot())) output.warning(LINGER_WARNING);
+  // `systemd install` gives this warning itself.
+  if (hasUnit && !(await startsAtBoot())) output.warning(LINGER_WARNING);
   return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };
 }
 

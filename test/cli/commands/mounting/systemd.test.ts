@@ -3,6 +3,7 @@
  * test/long/operations/systemd.test.ts boots a real one.
  */
 import t from 'tap';
+import { keptMountOptions } from '../../../../src/cli/commands/mounting/installed-units.js';
 import { mkdir, readFile, readdir, rename, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes } from '../../../../src/cli/shared/exit-codes.js';
@@ -313,4 +314,10 @@ t.test('helpers of mount(8)', { skip: longOnly }, async (t) => {
   t.equal(refusedWrite.code, 32);
   t.match(refusedWrite.stderr, /read-only/);
   t.equal((await helper('unmount-helper', pool.mountpoint, '-l')).code, 0);
+});
+
+t.test('a protection that another mount option implied stays', async (t) => {
+  t.same(keptMountOptions('users,salvage', ['writethrough']), ['ro', 'noexec']);
+  t.same(keptMountOptions('users,salvage', ['rw,exec']), []);
+  t.same(keptMountOptions('users,exec', ['writethrough']), []);
 });
