@@ -166,19 +166,19 @@ t.test('killed while a file is being written', { skip }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   const large = pattern(150_000_000, 5);
+  const failedWithEio = (error: NodeJS.ErrnoException): boolean => {
+    t.equal(error.code, 'EIO');
+    return false;
+  };
   let round = 0;
   for (let whole = false; !whole && round < ROUNDS_MAX; round++) {
-    const writing = writeFile(pool.at('large'), large).then(
-      () => true,
-      (error: NodeJS.ErrnoException) => {
-        t.equal(error.code, 'EIO');
-        return false;
-      },
-    );
+    const writing = writeFile(pool.at('large'), large).then(() => true, failedWithEio);
     await until('it is being written', async () => (await stat(pool.at('large'))).size > 20_000_000, 30_000, 2);
     await pool.killPid(await pool.pid());
     whole = await writing;
-    t.equal((await readFile(pool.at('large'))).equals(large), whole, 'it is intact, or its writer got an error');
+    // The kernel keeps the size of lost writes for a moment, and a read of those bytes fails.
+    const isIntact = await readFile(pool.at('large')).then((content) => content.equals(large), failedWithEio);
+    t.equal(isIntact, whole, 'it is intact, or its writer got an error');
   }
   t.comment(`whole in round ${round}`);
   await pool.remount();
