@@ -4,8 +4,9 @@
  */
 import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/packaged-layout.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
-import { unitNames, unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
+import { unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
 import { foldersOf } from '../pool/config/folders.js';
+import { unitNames } from '../pool/config/units.js';
 import type { Tree } from './tree.js';
 
 /** Until an upgrade is configured, the current copy may be that of 0.4.0 or earlier, which has no launcher. */

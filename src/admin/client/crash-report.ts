@@ -1,5 +1,5 @@
 /**
- * Reports the failure of a pool's service, for a daemon that cannot do so itself. The lock of the event store keeps
+ * Reports the trouble of a pool's service, for a daemon that cannot do so itself. The lock of the event store keeps
  * this apart from the next daemon, and the store's open trouble tells that daemon that the crash is reported already.
  */
 import { systemClock } from '../../base/async/clock.js';
@@ -10,7 +10,7 @@ import { exists } from '../../base/owned-files.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { reachDaemon } from '../socket/control-client.js';
 import { ownUid, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
-import { EventStore, openTrouble } from '../monitoring/events/event-store.js';
+import { addEvent, EventStore, openTrouble } from '../monitoring/events/event-store.js';
 import { DAEMON_TROUBLE } from '../monitoring/events/tracker.js';
 import { Dispatcher, pendingFor } from '../monitoring/alerts/dispatcher.js';
 import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../monitoring/alerts/limits.js';
@@ -50,6 +50,23 @@ export async function recordServiceFailure(
   });
   await store.close();
   return true;
+}
+
+/** Records that the service mounts its pool over files. The daemon delivers the event once it runs. */
+export async function recordHiddenFiles(
+  folders: Folders,
+  pool: PoolIdentity,
+  mountpoint: string,
+  log: Log,
+): Promise<void> {
+  const message =
+    `Files were written to ${mountpoint} while the pool was not mounted. They are not in the pool, and its mount ` +
+    'hides them. Stop the service, and move them away.';
+  log('warn', message);
+  const store = await EventStore.open(folders, pool, log);
+  if (store === undefined) return;
+  addEvent(store.state, systemClock.now().seconds, { kind: 'files-hidden', severity: 'warning', message });
+  await store.close();
 }
 
 /**

@@ -6,6 +6,7 @@
 import { DAY_SECONDS } from '../../base/limits.js';
 import { isLoopbackHost } from '../../base/net/proxies.js';
 import { plural } from '../../base/plural.js';
+import { shellWord } from '../../base/printable.js';
 import type { BackupReport } from '../../copies/backup/backup-report.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
@@ -15,6 +16,7 @@ import type { StatusReport } from '../monitoring/api/status-report.js';
 import { survivalSentence } from '../monitoring/api/survival-text.js';
 import { SCRUB_OVERDUE_SECONDS } from '../monitoring/events/limits.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
+import type { BootState } from '../../pool/config/units.js';
 import type { Obstacle } from '../../pool/members/rebuild-obstacles.js';
 import type { Point } from './report.js';
 import type { Threat } from './threats.js';
@@ -41,6 +43,8 @@ export interface Evidence {
   readonly fleeting?: ReadonlyMap<string, string>;
   /** In a cluster: what is wrong with its hosts. */
   readonly hosts?: readonly { readonly host: string; readonly message: string }[] | undefined;
+  /** Undefined if the pool's units and fstab do not decide what starts it. */
+  readonly boot?: BootState | undefined;
   /** The names and addresses of this machine. */
   readonly ownHosts?: readonly string[];
 }
@@ -149,10 +153,10 @@ function hardware({ status: { pool, disks } }: Evidence): Verdict | undefined {
   return open(failing.map(({ id }) => id).join(), message, `disk replace ${pool} ${first.number} NEW`, 'disks');
 }
 
-function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence): Verdict {
+function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: Evidence): Verdict {
   const last = scrubs.find(({ outcome }) => outcome === 'done')?.finishedAt;
   const isRecent = last !== undefined && Math.abs(now - last) < SCRUB_OVERDUE_SECONDS;
-  if (scrubIntervalSeconds === 0) {
+  if (scrubIntervalSeconds === 0 && boot?.startsScrubTimer !== true) {
     const message = isRecent
       ? `The last scrub ended ${spanText(now - last)} ago, but the pool has no scrub schedule. ` +
         'Dismiss this if a timer starts the scrubs.'
@@ -161,9 +165,9 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds }: Evidence
   }
 
   if (isRecent) {
-    return covered(
-      `A scrub verified all data ${spanText(now - last)} ago, and one starts every ${spanText(scrubIntervalSeconds)}.`,
-    );
+    const next =
+      scrubIntervalSeconds === 0 ? 'its timer is enabled' : `one starts every ${spanText(scrubIntervalSeconds)}`;
+    return covered(`A scrub verified all data ${spanText(now - last)} ago, and ${next}.`);
   }
 
   const since = last === undefined ? 'yet' : `for ${spanText(now - last)}`;
@@ -347,6 +351,16 @@ function running({ status: { pool, state } }: Evidence): Verdict | undefined {
   return state === 'unmounted' ? open('closed', message, `systemd install ${pool} MOUNTPOINT --enable`) : undefined;
 }
 
+function startAtBoot({ status: { pool, state, mountpoint }, boot }: Evidence): Verdict | undefined {
+  // The point `running` has the same remedy.
+  if (boot === undefined || boot.startsPool || state === 'unmounted') return undefined;
+  const message =
+    'Neither a service nor /etc/fstab starts the pool at boot, so a reboot ends its schedules and its alerts. ' +
+    'Dismiss this if something else starts it.';
+  const place = mountpoint ? shellWord(mountpoint) : '--serve';
+  return open('none', message, `systemd install ${pool} ${place} --enable`);
+}
+
 export function examine(evidence: Evidence): Finding[] {
   const findings: Finding[] = [];
   const add = (threat: Threat, id: string, verdict: Verdict | undefined): void => {
@@ -375,5 +389,6 @@ export function examine(evidence: Evidence): Finding[] {
 
   add('silence', 'alerts', alerts(evidence));
   add('silence', 'running', running(evidence));
+  add('silence', 'boot', startAtBoot(evidence));
   return findings;
 }

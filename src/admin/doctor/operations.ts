@@ -11,6 +11,7 @@ import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { digestOf } from '../../frontend/console/api/secrets.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { dismissedKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
+import { readBootState } from '../../pool/config/units.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { Host } from '../api/host.js';
 import { operation } from '../api/operation.js';
@@ -77,6 +78,7 @@ async function findings(host: Host): Promise<Finding[]> {
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
     hosts: host.cluster && (host.cluster.shared?.outages().hosts ?? []),
     backupKeys,
+    boot: host.isServer || host.cluster !== undefined ? undefined : await readBootState(status.pool),
     fleeting: await fleetingPlaces(host, status, addresses),
     ownHosts: [hostname().toLowerCase(), ...(await ownAddresses())],
   });

@@ -10,6 +10,7 @@ import t from 'tap';
 import type { DoctorReport } from '../../../src/admin/doctor/report.js';
 import { must } from '../../../src/base/assert.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
+import { isManaged } from '../../../src/pool/config/units.js';
 import { lacksMailServer, startMailServer } from '../../admin/monitoring/alerts/mail-server.js';
 import { SECRET, startWebhook } from '../../admin/monitoring/alerts/rig.js';
 import { parseExamples } from '../../support/manual/examples.js';
@@ -67,12 +68,13 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
       state === 'open' ? id : [],
     );
   const own = ['rebuild', 'intruder', 'off-site', 'backup-key:daily'];
+  if (await isManaged()) own.push('boot');
   await until('the first scrub and backup are done', async () => (await open()).join() === own.join(), 120_000);
   t.equal((await doctor()).code, 7);
   t.equal((await pool.ostraka(['status', 'nas', '--check'])).code, 0);
   t.match(await doctor('--dismiss', 'off-site', '--dismiss', 'alerts'), { code: 3 });
   await doctor(...own.flatMap((id) => ['--dismiss', id]));
-  t.match(await doctor(), { code: 0, stdout: /No point is open, and 4 are dismissed/ });
+  t.match(await doctor(), { code: 0, stdout: `No point is open, and ${own.length} are dismissed` });
 
   await pool.ostraka(['backup', 'run', 'nas', 'daily']);
   const key = ['--backup-key-file', at('config/nas.backup-key')];

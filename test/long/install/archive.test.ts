@@ -58,6 +58,12 @@ const HOME = '/opt/my programs';
 
 const skip = (await lacking('curl', 'patchelf')) || ((await cannotBoot()) ?? false);
 
+/** Returns the guide's commands that upgrade the installation in a folder to the archive in $1. */
+async function upgradeIn(folder: string): Promise<string> {
+  const [guide = ''] = await codeBlocks('docs/start/upgrading.md', 'One machine', 'sh');
+  return guide.replace(/^archive=.*/, 'archive=$$1').replaceAll('/opt', folder);
+}
+
 t.test('the archive', { skip }, async (t) => {
   const out = await scratchFolder(t);
   const archive = await buildArchive(out);
@@ -73,13 +79,12 @@ t.test('the archive', { skip }, async (t) => {
   }
 
   await t.test('a full disk keeps the previous version in use, and an incomplete one fails', async (t) => {
-    const [guide = ''] = await codeBlocks('docs/start/upgrading.md', 'One machine', 'sh');
-    const upgrade = guide.replace(/^archive=.*/, 'archive=$$1').replaceAll('/opt', 'small');
     const script = `mkdir small
       mount -t tmpfs -o size=1M tmpfs small
       mkdir small/ostraka
       ln -s copies/previous small/ostraka/current
-      ${upgrade}
+      ${await upgradeIn('small')}
+      rm -r small/ostraka/new
       readlink small/ostraka/current
       tar -xf "$1" -C small
       small/ostraka/bin/ostraka --version 2>&1
@@ -87,6 +92,18 @@ t.test('the archive', { skip }, async (t) => {
     const options = { cwd: await scratchFolder(t), limitMs: LIMIT_MS };
     const { stdout } = await run('unshare', [...PRIVATE, 'bash', '-c', script, 'bash', archive.path], options);
     t.match(stdout, /^copies\/previous\n.* is incomplete.*\nexit 1\n$/);
+  });
+
+  await t.test('an interrupted unpacking of the same archive leaves its copy whole', async (t) => {
+    const script = `upgrade() { ${await upgradeIn('opt')}
+      }
+      mkdir opt
+      tar -xf "$1" -C opt
+      head -c 20000000 "$1" >cut.tar.gz
+      upgrade cut.tar.gz || tar -df "$1" -C opt && upgrade "$1" && opt/ostraka/bin/ostraka --version`;
+    const options = { cwd: await scratchFolder(t), limitMs: LIMIT_MS };
+    const { stdout } = await run('bash', ['-c', script, 'bash', archive.path], options);
+    t.match(stdout, /^\d+\.\d+/);
   });
 
   await t.test('units and keepers follow an upgrade, below a path with a space', async (t) => {

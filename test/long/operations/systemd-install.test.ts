@@ -2,7 +2,7 @@
 import t from 'tap';
 import { unitsOf } from '../../../src/cli/commands/mounting/service-units.js';
 import { Container, cannotBoot } from '../../support/container.js';
-import { mainProgram } from '../../support/pool.js';
+import { mainProgram, until } from '../../support/pool.js';
 
 t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, async (t) => {
   const container = await Container.create(t);
@@ -30,7 +30,7 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
     t.match(await sh('! ostraka systemd install p /srv/old -o noallow_other --enable'), /Nothing was changed/);
     await sh('ostraka systemd install p /srv/old -o ro,noallow_other,writethrough');
     t.match(await sh('! ostraka systemd install p /srv/old --enable'), 'without ro, noallow_other, writethrough');
-    t.match(await sh('ostraka systemd install p /srv/new'), /keeps them until "systemctl restart/);
+    t.match(await sh('ostraka systemd install p /srv/new'), /only after "systemctl restart/);
     t.match(await sh('! ostraka systemd install p /srv/new --enable'), /is not mounted at \/srv\/new/);
   });
 
@@ -60,6 +60,31 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   await t.test('a mount that still has a removed option is not reported as changed', async (t) => {
     await sh('ostraka systemd install p /srv/new -o rw,allow_other');
     t.match(await sh('! ostraka systemd install p /srv/new --enable'), 'without rw, allow_other, the write-back cache');
+  });
+
+  await t.test('a service starts once its late disks have come, also over a stray file', async (t) => {
+    const becomes = (state: string): Promise<unknown> =>
+      until(state, async () => (await container.show('ostraka@p', 'ActiveState')) === state, 600_000, 1000);
+    await sh('systemctl stop ostraka@p; mv /mnt/a /mnt/late; ! systemctl start ostraka@p');
+    await becomes('failed');
+    await sh('systemctl is-active ostraka-retry-p.timer; mv /mnt/late /mnt/a; echo late >/srv/new/stray');
+    await sh('systemctl start ostraka-retry-p.service');
+    await becomes('active');
+    t.match(await sh('ostraka events p'), 'Files were written to /srv/new while the pool was not mounted');
+    t.notMatch(await container.journal('-u', 'ostraka@p'), /Failed to kill|not be started again/);
+  });
+
+  await t.test('a new disk that the service does not wait for gives a warning', async (t) => {
+    await sh('mkdir /mnt/b; mount --bind /mnt/b /mnt/b');
+    t.match(await sh('ostraka disk add p /mnt/b'), 'the service does not wait for /mnt/b');
+  });
+
+  await t.test('doctor knows what starts at boot', async (t) => {
+    const enabled = await sh('ostraka scrub p --watch; ! ostraka doctor p');
+    t.match(enabled, 'its timer is enabled');
+    t.notMatch(enabled, '(boot)');
+    const disabled = await sh('systemctl disable ostraka@p ostraka-scrub@p.timer; ! ostraka doctor p');
+    t.match(disabled, /open \(scrub\).*open \(boot\)/);
   });
 
   await t.test('a unit that names another program gives a warning', async (t) => {

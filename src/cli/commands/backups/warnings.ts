@@ -9,10 +9,11 @@ import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-
 import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import type { RepositoryKey } from '../../../copies/backup/repository/api.js';
+import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { placesOf, STANDARD_INPUT } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
-import { assignment, unitNames } from '../mounting/service-units.js';
-import { readText, unitFolder } from '../mounting/system.js';
+import { assignment } from '../mounting/service-units.js';
+import { readText } from '../mounting/system.js';
 
 export async function warnOfKeyFile(
   { folders, output, pool, remote }: Session,

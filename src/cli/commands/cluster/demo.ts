@@ -20,9 +20,10 @@ import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
+import { userFolder } from '../../../pool/config/units.js';
 import { command } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { ownCommand, userFolder } from '../mounting/system.js';
+import { ownCommand } from '../mounting/system.js';
 
 const DEMO_CLUSTER = 'demo';
 /** A host's port for a service is the demo's first port plus this offset plus the host's number. */

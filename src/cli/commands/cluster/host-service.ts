@@ -13,13 +13,14 @@ import type { Connection } from '../../../cluster/hosts/connection.js';
 import { knownHosts, logOf, readHost, refuseRemoved, storePool, type Host } from '../../../cluster/hosts/host.js';
 import { STALLED_MS } from '../../../cluster/hosts/limits.js';
 import { findProcess, signalProcess, startProcess, stopProcess } from '../../../cluster/hosts/processes.js';
+import { unitFolder, isManaged } from '../../../pool/config/units.js';
 import { KEEPER } from '../../../pool/process/launch.js';
 import { serviceManagerOf } from '../../../pool/process/service-manager.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { hostUnit, hostUnitName } from '../mounting/service-units.js';
-import { ownCommand, replaceFile, unitFolder } from '../mounting/system.js';
-import { isManaged, systemctl } from '../mounting/service-control.js';
+import { ownCommand, replaceFile } from '../mounting/system.js';
+import { systemctl } from '../mounting/service-control.js';
 import { unitOptions } from '../mounting/systemd.js';
 
 const POLL_MS = 100;

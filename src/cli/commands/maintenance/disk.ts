@@ -27,6 +27,7 @@ import { diskCells } from '../reports.js';
 import { formatSize, formatLevel, present } from '../../shared/values.js';
 import { paceHelp, PRIORITY, requestJob, watchJob, refuseFailed, waitsFor } from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
+import { warnOfUnawaitedDisk } from '../mounting/service-control.js';
 import { DRY_RUN_HELP, printSpacePreview } from '../space-preview.js';
 import { finishInOtherPartitions, printSurvival, awaitEmpty, type Named } from './after-watch.js';
 import { followConversion } from './class.js';
@@ -88,6 +89,7 @@ The disk receives new data at once. To move some of the existing data to it, run
     const answer = await send({ verb: 'disk-add', directory, zone, group });
     output.warnings(answer.warnings);
     const { disk: added } = answer;
+    await warnOfUnawaitedDisk(context, pool, added.path);
     output.result(answer);
     output.line(`${added.path} is now disk ${added.number} of pool "${pool}"${added.voter ? ', and is a voter' : ''}.`);
     output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${pool}`);
@@ -162,6 +164,7 @@ has none, which need not be the new one.`,
       const directory = serverPlace(context, newdir);
       const answer = await client.request({ verb: 'disk-replace', disk: old, directory, force, group });
       output.warnings(answer.warnings);
+      await warnOfUnawaitedDisk(context, pool, answer.disk.path);
 
       const status = await requestStatus(client);
       const leaving = status.disks.filter(({ role, state }) => role === 'data' && state === 'draining');

@@ -40,6 +40,7 @@ import type { Context } from '../../shared/context.js';
 import { POOL, type Given } from '../../shared/parameters.js';
 import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
+import { scheduleRetry } from '../mounting/service-control.js';
 import { noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
 import { MAIL, smtpOf } from './mail-options.js';
 
@@ -172,6 +173,8 @@ Example:
     if (deliver) {
       await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
     } else if (failed) {
+      const failure = await scheduleRetry(pool, process.env).catch(asOperatingError);
+      if (failure) output.warning(`the service will not be started again later: ${failure.message}`);
       recorded = await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log);
     }
     if (recorded) {

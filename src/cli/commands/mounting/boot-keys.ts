@@ -12,6 +12,7 @@ import { isInMemory, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
 import { isKnownMountOption, parseMountOptions, splitMountOptions } from '../../../pool/config/mount-options.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
+import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
 import { checkKeyFilePlace, pathToRemember, placesOf, readSecretFile } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
@@ -19,8 +20,8 @@ import { readEncryptedDisks, slotListsOf, unlock } from '../../keys/unlock.js';
 import type { Context } from '../../shared/context.js';
 import { keyIn } from './installed-units.js';
 import { scope } from './service-control.js';
-import { unitNames, type UnitKey } from './service-units.js';
-import { readText, unitFolder } from './system.js';
+import { type UnitKey } from './service-units.js';
+import { readText } from './system.js';
 
 function decryptCredential(pool: string, path: string): Promise<Secret> {
   nativeIo().forbidCoreDumps();

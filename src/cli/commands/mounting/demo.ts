@@ -25,12 +25,12 @@ import {
 } from '../../../pool/config/pool-definition.js';
 import { DEFAULT_REGION, type S3Settings, parseListen } from '../../../pool/config/s3-settings.js';
 import type { S3Report } from '../../../admin/monitoring/api/server-report.js';
+import { userFolder } from '../../../pool/config/units.js';
 import { createPool } from '../../../pool/offline/create-pool.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { closing } from '../../shared/with-pool.js';
 import { mountPool, waitInForeground } from './mount.js';
-import { userFolder } from './system.js';
 
 /** The name of the pool, and of its user and its bucket. */
 const DEMO = 'demo';

@@ -8,8 +8,9 @@ import {
   splitMountOptions,
   type MountOptions,
 } from '../../../pool/config/mount-options.js';
+import { unitNames } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
-import { unitNames, type UnitKey } from './service-units.js';
+import { type UnitKey } from './service-units.js';
 
 export interface Installed {
   /** The words that run `ostraka`. */
@@ -19,6 +20,8 @@ export interface Installed {
   readonly key: UnitKey;
   /** A calendar event, or "off". */
   readonly scrub: string;
+  /** The units that the service waits for. */
+  readonly wants: readonly string[];
   /** The names of the environment variables. */
   readonly variables: readonly string[];
 }
@@ -74,6 +77,7 @@ export async function readInstalled(folder: string, pool: string): Promise<Insta
     mountOptions: wordAfter(words, '-o') ?? '',
     key: keyIn(service, pool),
     scrub: valuesOf(timer ?? '', 'OnCalendar=').at(-1) ?? 'off',
+    wants: valuesOf(service, 'Wants='),
     variables: assignments.map((each) => each.replace(/=.*/s, '')),
   };
 }

@@ -4,9 +4,10 @@
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join, relative, resolve, sep } from 'node:path';
+import { recordHiddenFiles } from '../../../admin/client/crash-report.js';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { OperatingError, asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { OperatingError, asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
 import { shellWord } from '../../../base/printable.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import {
@@ -44,7 +45,7 @@ export const mount = command('mount', 'mount a pool; returns when the mount is u
   const lists = present(...options, binding !== undefined && `binding=${binding}`);
   // This process becomes the daemon, so that the service manager watches it directly. That returns only on failure.
   if (isService(foreground)) {
-    throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, unlockService));
+    throw await becomeDaemon(await checkMount(context, pool, mountpoint, lists, { asService: true }));
   }
   const launched = await mountPool(context, pool, mountpoint, lists, foreground ? 'foreground' : 'background');
   if (foreground) return waitInForeground(launched);
@@ -117,7 +118,7 @@ export async function checkMount(
   pool: string,
   mountpoint: string,
   optionLists: readonly string[],
-  unlock = unlockPool,
+  { asService = false } = {},
 ): Promise<CheckedMount> {
   const { folders, output } = context;
   const { nonEmpty, keyFile } = parseMountOptions(optionLists);
@@ -131,9 +132,16 @@ export async function checkMount(
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
     if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
-    await checkMountpoint(target, nonEmpty);
+    await checkMountpoint(target, nonEmpty).catch(async (error: unknown) => {
+      // One late write at a shutdown must not keep the pool from starting at the next boot.
+      const isUsualPlace = asService && definition.lastMountpoint === target;
+      if (!isUsualPlace || !isErrno(error, 'ENOTEMPTY')) throw error;
+      await refuseBoundDirectories(target);
+      await recordHiddenFiles(folders, definition, target, (_level, message) => output.warning(message));
+    });
     await refuseOverDisks(folders, resolve(mountpoint), target);
   }
+  const unlock = asService ? unlockService : unlockPool;
   // On a node of a cluster, only the partition's leader decrypts.
   const keys = definition.cluster === undefined ? await unlock(context, definition) : undefined;
   return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(','), keys };

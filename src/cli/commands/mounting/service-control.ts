@@ -1,30 +1,28 @@
 /** Asks the running systemd about a pool's service, and starts it. */
-import { realpath, stat } from 'node:fs/promises';
-import { userInfo } from 'node:os';
-import { join } from 'node:path';
+import { realpath } from 'node:fs/promises';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
-import { exists } from '../../../base/owned-files.js';
 import { packageRoot } from '../../../base/package-root.js';
-import { mountsAt } from '../../../frontend/fuse/mount-table.js';
+import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
+import { mountsAt, mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { parseMountOptions } from '../../../pool/config/mount-options.js';
+import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import type { Context } from '../../shared/context.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { readInstalled, type Installed } from './installed-units.js';
-import { unitNames, type UnitOptions } from './service-units.js';
-import { ownCommand, runProgram, unitFolder } from './system.js';
+import { type UnitOptions, mountUnitName } from './service-units.js';
+import { ownCommand, runProgram } from './system.js';
+
+/** Each round of failed starts may wake the disks, and fills the journal. */
+const RETRY_AFTER = '10min';
 
 export const LINGER_WARNING =
   'the service of a user starts at boot, and runs on after a logout, only after "loginctl enable-linger".';
-
-/** Whether systemd runs this machine. The test is that of sd_booted(3). */
-export async function isManaged(): Promise<boolean> {
-  return stat('/run/systemd/system').then((found) => found.isDirectory(), orElse(false));
-}
 
 export function scope(): string[] {
   return ownUid() === 0 ? [] : ['--user'];
@@ -39,16 +37,8 @@ export function systemctl(args: readonly string[]): Promise<void> {
 const commandText = (verb: string, pool: string): string =>
   ['systemctl', ...scope(), verb, unitNames(pool).service].join(' ');
 
-function isActive(pool: string): Promise<boolean> {
-  return systemctl(['is-active', unitNames(pool).service]).then(() => true, orElse(false));
-}
-
-/** Whether this user's service manager runs without a login. */
-export async function startsAtBoot(): Promise<boolean> {
-  if (ownUid() === 0) return true;
-  const isLingering = async (): Promise<boolean> => exists(join('/var/lib/systemd/linger', userInfo().username));
-  // A uid may have no name.
-  return isLingering().catch(orElse(false));
+function isActive(unit: string): Promise<boolean> {
+  return systemctl(['is-active', unit]).then(() => true, orElse(false));
 }
 
 /**
@@ -65,10 +55,10 @@ export async function checkRunningService(
   const earlier = installed ?? { mountpoint: `/srv/${pool}`, mountOptions: '' };
   if (earlier.mountpoint === mountpoint && earlier.mountOptions === mountOptions) return;
   if (!(await isManaged())) return;
-  if (!(await isActive(pool))) return;
+  if (!(await isActive(unitNames(pool).service))) return;
   const message = `the service of pool "${pool}" is running with another mount point or other mount options`;
   if (isWantedNow) refuse('EBUSY', message, `Nothing was changed. Run "${commandText('stop', pool)}" first.`);
-  output.warning(`${message}. It keeps them until "${commandText('restart', pool)}".`);
+  output.warning(`${message}. The new ones apply in full only after "${commandText('restart', pool)}".`);
 }
 
 /** A service whose program is gone cannot even send an alert, and nothing else shows that before its next start. */
@@ -131,7 +121,7 @@ export async function enableService(context: Context, options: UnitOptions, unit
   // A node has a status only once the partitions have their leaders.
   const askStatus = async (): Promise<StatusReport | undefined> =>
     partitions === undefined ? askDaemon(context, pool, { verb: 'status' }) : undefined;
-  const byHand = (await isActive(pool)) ? undefined : await askStatus().catch(ignoreFailure);
+  const byHand = (await isActive(unitNames(pool).service)) ? undefined : await askStatus().catch(ignoreFailure);
   if (byHand?.work === null && (byHand.mountpoint !== null || byHand.state === 'served')) {
     const hint = `The units were written. Run "ostraka stop ${pool}", and repeat this command.`;
     refuse('EBUSY', `pool "${pool}" is already running, but not as its service`, hint);
@@ -160,4 +150,36 @@ export async function enableService(context: Context, options: UnitOptions, unit
   const when = (await startsAtBoot()) ? 'at every boot' : 'whenever you are logged in';
   const condition = options.key?.isDoubtful === true ? ', if it has its key then' : '';
   output.line(`Pool "${pool}" is ${how}, now and ${when}${condition}.`);
+}
+
+/**
+ * Has a failed service started again later, because systemd soon gives up and the disks may only be late. A missing key
+ * does not come by itself.
+ */
+export async function scheduleRetry(pool: string, environment: NodeJS.ProcessEnv): Promise<void> {
+  const { INVOCATION_ID: invocation, SERVICE_RESULT: result, EXIT_STATUS: status } = environment;
+  if (invocation === undefined || result !== 'exit-code' || Number(status) === exitCodes.permission.code) return;
+  const retry = `ostraka-retry-${pool}`;
+  if (await isActive(`${retry}.timer`)) return;
+  const script = ['is-failed', 'reset-failed', '--no-block start'].map((verb) => commandText(verb, pool)).join(' && ');
+  const flags = [`--unit=${retry}`, `--on-active=${RETRY_AFTER}`, '--collect', '--property=SuccessExitStatus=1'];
+  await runProgram('systemd-run', [...scope(), ...flags, 'sh', '-c', script]);
+}
+
+/** A service that does not wait for a disk may start without it at the next boot. */
+export async function warnOfUnawaitedDisk({ output, remote }: Context, pool: string, disk: string): Promise<void> {
+  if (remote !== undefined) return;
+  const installed = await readInstalled(unitFolder(undefined), pool).catch(ignoreFailure);
+  if (installed === undefined) return;
+  const needed = await unitOfDisk(disk);
+  if (needed === undefined || installed.wants.includes(needed)) return;
+  output.warning(`the service does not wait for ${disk} at boot. Run "ostraka systemd install" again.`);
+}
+
+async function unitOfDisk(disk: string): Promise<string | undefined> {
+  if (isStoreAddress(disk)) return 'network-online.target';
+  const physical = await pathResolver();
+  const { path } = await physical(disk);
+  const mountpoint = mountOf(await mountTable(), path)?.mountpoint ?? '/';
+  return mountpoint === '/' ? undefined : mountUnitName(mountpoint);
 }

@@ -10,6 +10,7 @@ import { Buffer } from 'node:buffer';
 import { dirname } from 'node:path';
 import { assert } from '../../../base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../../base/limits.js';
+import { unitNames } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { present } from '../../shared/values.js';
@@ -61,15 +62,6 @@ export interface UnitOptions {
 export interface Unit {
   readonly name: string;
   readonly text: string;
-}
-
-/** Returns the names of a pool's units. */
-export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
-  return {
-    service: `ostraka@${pool}.service`,
-    scrub: `ostraka-scrub@${pool}.service`,
-    timer: `ostraka-scrub@${pool}.timer`,
-  };
 }
 
 /** Returns all units of a pool, with the pool's service first. */
@@ -260,7 +252,7 @@ function serviceText(options: UnitOptions): string {
     ],
     !options.stores &&
       '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
-    '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
+    '# After five starts in ten minutes systemd gives up. If they ended with an error, ExecStopPost= tries again later.',
     'StartLimitIntervalSec=10min',
     'StartLimitBurst=5',
     '',
@@ -272,7 +264,7 @@ function serviceText(options: UnitOptions): string {
     credentialLines(options),
     userWaitLines(options),
     '# Stop a scrub that has opened the unmounted pool. If it does not release the disks in time, the next start attempt succeeds.',
-    `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
+    `ExecStartPre=-sh -c "systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub} 2>/dev/null"`,
     `ExecStart=${commandLine(start)}`,
     '# The unmount returns when everything is durable. It fails while files are open; SIGTERM then gives programs ten seconds.',
     `ExecStop=-${commandLine(stop)}`,

@@ -1,12 +1,10 @@
 /** Helpers for the commands that install Ostraka on a machine or run the machine's programs. */
 import { spawn } from 'node:child_process';
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { homedir } from 'node:os';
-import { join, resolve, dirname, isAbsolute } from 'node:path';
+import { dirname } from 'node:path';
 import { entryPath } from '../../../base/entry-points.js';
 import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
 import { launchers } from '../../../base/packaged-layout.js';
-import { ownUid } from '../../../pool/config/folders.js';
 import type { PhysicalPath } from '../../../frontend/fuse/physical-path.js';
 import { fstabLines } from '../../../pool/config/fstab.js';
 
@@ -50,17 +48,6 @@ export async function replaceFile(path: string, text: string, mode: number): Pro
     await rm(temporary, { force: true }).catch(ignoreFailure);
     throw asOperatingError(error, { path });
   }
-}
-
-export function unitFolder(given: string | undefined): string {
-  if (given !== undefined) return resolve(given);
-  return ownUid() === 0 ? '/etc/systemd/system' : join(userFolder('XDG_CONFIG_HOME', '.config'), 'systemd', 'user');
-}
-
-/** Returns one of the user's XDG base directories. @param usual its default, below the home directory */
-export function userFolder(variable: string, usual: string): string {
-  const value = process.env[variable];
-  return value !== undefined && isAbsolute(value) ? value : join(homedir(), usual);
 }
 
 /** A file that cannot be read counts as empty. */

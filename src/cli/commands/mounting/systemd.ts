@@ -28,20 +28,13 @@ import type { Context } from '../../shared/context.js';
 import { POOL, append } from '../../shared/parameters.js';
 import { present } from '../../shared/values.js';
 import { pathResolver, type PhysicalPath } from '../../../frontend/fuse/physical-path.js';
+import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { unitKeyOf } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
-import {
-  checkRunningService,
-  enableService,
-  isManaged,
-  LINGER_WARNING,
-  scope,
-  startsAtBoot,
-  systemctl,
-} from './service-control.js';
-import { unitsOf, unitNames, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
-import { unitFolder, replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText } from './system.js';
+import { checkRunningService, enableService, LINGER_WARNING, scope, systemctl } from './service-control.js';
+import { unitsOf, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
+import { replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText } from './system.js';
 
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];

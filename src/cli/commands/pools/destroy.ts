@@ -11,13 +11,13 @@ import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { resolvePlace } from '../../../data/disk/places.js';
+import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
-import { unitNames } from '../mounting/service-units.js';
-import { unitFolder, readText } from '../mounting/system.js';
+import { readText } from '../mounting/system.js';
 
 /** The most files of the user's that are named. `--json` lists them all. */
 const KEPT_SHOWN_MAX = 10;

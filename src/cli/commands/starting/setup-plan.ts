@@ -13,13 +13,13 @@ import { parseKeep } from '../../../copies/backup/retention.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { readReceivers } from '../../../admin/monitoring/alerts/receivers.js';
+import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
 import type { Context } from '../../shared/context.js';
 import { refuseKey } from '../backups/places.js';
-import { unitNames } from '../mounting/service-units.js';
-import { readText, unitFolder } from '../mounting/system.js';
-import { isManaged, LINGER_WARNING, startsAtBoot } from '../mounting/service-control.js';
+import { readText } from '../mounting/system.js';
+import { LINGER_WARNING } from '../mounting/service-control.js';
 import { fstabLinesOf } from '../pools/destroy.js';
 import { isOff, type Answers, type Present } from './setup-questions.js';
 
