@@ -23,6 +23,8 @@ export function outcome({ error }: Answer): string {
 
 /** No call of these tests waits longer, also on a busy machine. */
 const CALL_LIMIT_MS = 180_000;
+/** The description of a tree reads every file, which at the end are those of all cases. */
+export const TREE_LIMIT_MS = 900_000;
 
 export interface Who {
   readonly name: string;
@@ -86,15 +88,15 @@ export class Process {
   }
 
   /** Sends a command; `call` is what messages name it. */
-  send(command: string, call: string): Promise<Answer> {
+  send(command: string, call: string, limitMs = CALL_LIMIT_MS): Promise<Answer> {
     if (this.#ended !== undefined) {
       return Promise.reject(new Error(`${this.who.name}'s process has ended: ${this.#ended}`));
     }
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.kill();
-        reject(new Error(`${call} did not return within ${CALL_LIMIT_MS} ms`));
-      }, CALL_LIMIT_MS);
+        reject(new Error(`${call} did not return within ${limitMs} ms`));
+      }, limitMs);
       const settle =
         <T>(then: (value: T) => void) =>
         (value: T): void => {

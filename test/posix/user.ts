@@ -3,7 +3,7 @@
  * case's directory.
  */
 import * as c from './constants.js';
-import type { Answer, Process } from './process.js';
+import { type Answer, type Process, TREE_LIMIT_MS } from './process.js';
 
 /** A path: bytes as latin1, no path at all, or an address that is not mapped. */
 export type Path = string | typeof NULL | typeof FAULT;
@@ -257,5 +257,5 @@ export class User {
   /** Bytes that differ from place to place and from seed to seed. */
   writePattern = (fd: number, count: number, seed: number): Promise<Answer> =>
     this.process.send(`write ${fd} ${count} ${seed}`, `write of ${count} bytes`);
-  tree = (at: string): Promise<Answer> => this.process.send(`tree ${escaped(at)}`, `tree of ${at}`);
+  tree = (at: string): Promise<Answer> => this.process.send(`tree ${escaped(at)}`, `tree of ${at}`, TREE_LIMIT_MS);
 }
