@@ -38,6 +38,8 @@ async function shellsOn(t: Teardown, machines: Machines): Promise<Record<string,
     shell.launcher = ['sh', '-c', `exec ${machines.root}/on-${host} "$2"`];
     shell.replace({
       '/mnt/': '/mnt/',
+      // All hosts share one busy machine, on which a leader cannot renew the usual lease in time.
+      '--hosts 3': '--hosts 3 --lease 20s',
       '/etc/ostraka': join(machines.folder(host), 'config'),
       '/var/lib/ostraka': join(machines.folder(host), 'state'),
     });
