@@ -21,8 +21,8 @@ export interface TestRun {
   readonly needs: readonly string[];
 }
 
-/** Seconds by name, on two busy cores. `longEstimates` has guesses for long runs that were never measured. */
-type Durations = Record<'everyday' | 'long' | 'longEstimates', Record<string, number>>;
+/** Seconds by name, on two busy cores. */
+type Durations = Record<'everyday' | 'long', Record<string, number>>;
 
 const DURATIONS = 'test/support/durations.json';
 /** A new file is assumed to take this long. */
@@ -66,12 +66,11 @@ export async function readDurations(): Promise<Durations> {
 /** Stores measured times, and drops the entries of files that are gone. */
 export async function recordDurations(all: readonly TestRun[], measured: ReadonlyMap<TestRun, number>): Promise<void> {
   const old = await readDurations();
-  const table: Durations = { everyday: {}, long: {}, longEstimates: {} };
+  const table: Durations = { everyday: {}, long: {} };
   for (const run of [...all].sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const tier = run.long ? 'long' : 'everyday';
     const seconds = measured.get(run) ?? old[tier][run.name];
     if (seconds !== undefined) table[tier][run.name] = Math.ceil(seconds);
-    else if (run.long) table.longEstimates[run.name] = run.seconds;
   }
   await writeFile(join(packageRoot, DURATIONS), `${JSON.stringify(table, undefined, 2)}\n`);
 }
@@ -100,7 +99,7 @@ export async function allRuns(): Promise<TestRun[]> {
       });
     }
     if (isLong || hasLongCases) {
-      const seconds = durations.long[name] ?? durations.longEstimates[name] ?? DEFAULT_SECONDS.long;
+      const seconds = durations.long[name] ?? DEFAULT_SECONDS.long;
       const needs = Object.entries(NEEDS).flatMap(([group, pattern]) =>
         pattern.test(`${path}\n${text}`) ? [group] : [],
       );

@@ -20,7 +20,7 @@ import { readEncryptedDisks, slotListsOf, unlock } from '../../keys/unlock.js';
 import type { Context } from '../../shared/context.js';
 import { keyIn } from './installed-units.js';
 import { scope } from './service-control.js';
-import { type UnitKey } from './service-units.js';
+import type { UnitKey } from './service-units.js';
 import { readText } from './system.js';
 
 function decryptCredential(pool: string, path: string): Promise<Secret> {

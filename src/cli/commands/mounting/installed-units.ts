@@ -10,7 +10,7 @@ import {
 } from '../../../pool/config/mount-options.js';
 import { unitNames } from '../../../pool/config/units.js';
 import { credentialName } from '../../keys/key-context.js';
-import { type UnitKey } from './service-units.js';
+import type { UnitKey } from './service-units.js';
 
 export interface Installed {
   /** The words that run `ostraka`. */
