@@ -11,7 +11,7 @@ import { FAMILIES } from './cases/index.js';
 import { prepareReadOnly, readOnly } from './cases/readonly.js';
 import { ext4Exceptions, ostrakaExceptions, writeThroughExceptions } from './exceptions.js';
 import { fuseNativeExceptions } from './fuse-native-exceptions.js';
-import { Process, ROOT } from './process.js';
+import { Process, ROOT, TREE_LIMIT_MS } from './process.js';
 import { runReadOnly, runSuite } from './suite.js';
 import { buildAgent, ext4 } from './targets.js';
 import { User } from './user.js';
@@ -69,7 +69,8 @@ export async function onOstraka(t: Test, every: number, name: keyof typeof MOUNT
     [],
     'what the kernel had cached is what another mount shows',
   );
-  t.equal((await pool.ostraka(['check', pool.name], { mayFail: true })).code, 0, 'and it checks');
+  const checked = await pool.ostraka(['check', pool.name], { mayFail: true, limitMs: TREE_LIMIT_MS });
+  t.equal(checked.code, 0, 'and it checks');
 
   const remount = async (): Promise<void> => {
     await pool.unmount();
