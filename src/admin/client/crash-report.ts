@@ -5,6 +5,7 @@
 import { systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
+import { DAY_SECONDS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { exists } from '../../base/owned-files.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
@@ -52,7 +53,10 @@ export async function recordServiceFailure(
   return true;
 }
 
-/** Records that the service mounts its pool over files. The daemon delivers the event once it runs. */
+/**
+ * Records that the service mounts its pool over files. The daemon delivers the event once it runs. A start that fails
+ * is repeated, so there is at most one such event a day.
+ */
 export async function recordHiddenFiles(
   folders: Folders,
   pool: PoolIdentity,
@@ -65,7 +69,10 @@ export async function recordHiddenFiles(
   log('warn', message);
   const store = await EventStore.open(folders, pool, log);
   if (store === undefined) return;
-  addEvent(store.state, systemClock.now().seconds, { kind: 'files-hidden', severity: 'warning', message });
+  const now = systemClock.now().seconds;
+  const latest = store.state.events.findLast(({ kind }) => kind === 'files-hidden');
+  const isRecorded = latest !== undefined && Math.abs(now - latest.time) < DAY_SECONDS;
+  if (!isRecorded) addEvent(store.state, now, { kind: 'files-hidden', severity: 'warning', message });
   await store.close();
 }
 

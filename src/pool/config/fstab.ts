@@ -7,8 +7,11 @@ import { orElse } from '../../base/errors.js';
 const UNIT_FOLDERS = ['/etc/systemd/system', '/run/systemd/system', '/usr/local/lib/systemd/system'];
 
 interface FstabLine {
+  /** The first line has the number 1. */
+  readonly number: number;
   readonly source: string;
   readonly mountpoint: string;
+  readonly type: string;
   readonly options: readonly string[];
 }
 
@@ -18,13 +21,19 @@ const unescaped = (field: string): string =>
 /** Parses fstab(5). Mount points lose a trailing slash. */
 export function fstabLines(text: string): FstabLine[] {
   const lines: FstabLine[] = [];
-  for (const line of text.split('\n')) {
-    const [source = '', mountpoint, , options = ''] = line.trim().split(/[ \t]+/);
+  for (const [index, line] of text.split('\n').entries()) {
+    const [source = '', mountpoint, type = '', options = ''] = line.trim().split(/[ \t]+/);
     if (source === '' || source.startsWith('#') || mountpoint === undefined) continue;
     const path = normalize(unescaped(mountpoint)).replace(/(?<=.)\/$/, '');
-    lines.push({ source, mountpoint: path, options: unescaped(options).split(',') });
+    lines.push({ number: index + 1, source, mountpoint: path, type, options: unescaped(options).split(',') });
   }
   return lines;
+}
+
+/** Returns the lines of fstab(5) that mount a pool. */
+export async function fstabLinesOf(pool: string, fstab = '/etc/fstab'): Promise<FstabLine[]> {
+  const text = await readFile(fstab, 'utf8').catch(orElse(''));
+  return fstabLines(text).filter(({ source, type }) => source === pool && /^(fuse\.)?ostraka$/.test(type));
 }
 
 /** Returns the mount points of fstab(5) and of systemd's mount units. */

@@ -1,11 +1,11 @@
 /** Names the systemd units of a pool, and reads from their files what this machine starts at boot. */
-import { readFile, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { homedir, userInfo } from 'node:os';
 import { isAbsolute, join, resolve } from 'node:path';
 import { orElse } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { ownUid } from './folders.js';
-import { fstabLines } from './fstab.js';
+import { fstabLinesOf } from './fstab.js';
 
 /** Returns the names of a pool's units. */
 export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
@@ -54,8 +54,8 @@ export async function readBootState(pool: string): Promise<BootState | undefined
     const link = join(unitFolder(undefined), `${target}.target.wants`, unit);
     return hasManager && exists(link).catch(orElse(false));
   };
-  const fstab = await readFile('/etc/fstab', 'utf8').catch(orElse(''));
-  const isInFstab = fstabLines(fstab).some(({ source, options }) => source === pool && !options.includes('noauto'));
+  const fstab = await fstabLinesOf(pool);
+  const isInFstab = fstab.some(({ options }) => !options.includes('noauto'));
   const hasService = await isWanted(ownUid() === 0 ? 'multi-user' : 'default', service);
   return { startsPool: hasService || isInFstab, startsScrubTimer: await isWanted('timers', timer) };
 }

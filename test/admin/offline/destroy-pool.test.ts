@@ -5,7 +5,6 @@ import { join, relative } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { fstabLinesOf } from '../../../src/cli/commands/pools/destroy.js';
 import { reportClosedPool } from '../../../src/admin/monitoring/status/closed-pool-report.js';
 import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { sharedPath } from '../../../src/pool/config/shared-files.js';
@@ -13,6 +12,7 @@ import { createPool } from '../../../src/pool/offline/create-pool.js';
 import { destroyLeftovers, destroyPool, type DestroyOptions } from '../../../src/admin/offline/destroy-pool.js';
 import { importPool } from '../../../src/admin/offline/import-pool.js';
 import { NativeDirectory } from '../../../src/data/disk/device/native-disk.js';
+import { fstabLinesOf } from '../../../src/pool/config/fstab.js';
 import { exists, until } from '../../support/pool.js';
 import { PoolRig, writeFile } from '../../pool/pool-rig.js';
 import { longOnly } from '../../support/tier.js';
@@ -182,5 +182,10 @@ t.test('fstab lines', async (t) => {
     'p /c ext4',
     ' p\t/d fuse.ostraka ro\r',
   ];
-  t.same(fstabLinesOf(lines.join('\n'), 'p'), [1, 5]);
+  const folder = t.testdir({ fstab: lines.join('\n') });
+  const found = await fstabLinesOf('p', join(folder, 'fstab'));
+  t.same(
+    found.map(({ number }) => number),
+    [1, 5],
+  );
 });

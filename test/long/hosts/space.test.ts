@@ -25,7 +25,7 @@ t.test('a cluster that is nearly full', { skip: lacksOwnNetwork || lacksEtcd(), 
     t.teardown(() => run('umount', ['-l', disks]));
     await mkdir(join(disks, 'a'));
   }
-  await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2`);
+  await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2 --lease 20s`);
   for (const host of HOSTS.slice(1)) {
     await machines.run(
       host,

@@ -65,13 +65,28 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   await t.test('a service starts once its late disks have come, also over a stray file', async (t) => {
     const becomes = (state: string): Promise<unknown> =>
       until(state, async () => (await container.show('ostraka@p', 'ActiveState')) === state, 600_000, 1000);
-    await sh('systemctl stop ostraka@p; mv /mnt/a /mnt/late; ! systemctl start ostraka@p');
+    await sh('systemctl stop ostraka@p; echo late >/srv/new/stray; mv /mnt/a /mnt/late; ! systemctl start ostraka@p');
     await becomes('failed');
-    await sh('systemctl is-active ostraka-retry-p.timer; mv /mnt/late /mnt/a; echo late >/srv/new/stray');
+    await sh('systemctl is-active ostraka-retry-p.timer; mv /mnt/late /mnt/a');
     await sh('systemctl start ostraka-retry-p.service');
     await becomes('active');
-    t.match(await sh('ostraka events p'), 'Files were written to /srv/new while the pool was not mounted');
+    const events = await sh('ostraka events p');
+    t.equal(events.match(/Files were written to \/srv\/new while the pool was not mounted/g)?.length, 1);
     t.notMatch(await container.journal('-u', 'ostraka@p'), /Failed to kill|not be started again/);
+  });
+
+  await t.test('a service does not cover another file system', async (t) => {
+    await sh('systemctl stop ostraka@p; mkdir /srv/new/other; mount -t tmpfs other /srv/new/other');
+    await sh('! systemctl start ostraka@p');
+    t.match(await container.journal('-u', 'ostraka@p'), 'the mount point is not empty');
+    await sh('systemctl stop ostraka@p; umount /srv/new/other; rm /srv/new/stray');
+  });
+
+  await t.test('the other binding is not expected to admit other users', async (t) => {
+    await sh('ostraka systemd uninstall p');
+    const said = await sh('ostraka systemd install p /srv/new --credential two.cred -o binding=fuse-native --enable');
+    t.match(said, 'now and at every boot.');
+    await sh('systemctl stop ostraka@p; ostraka systemd install p /srv/new -o binding=channel --enable');
   });
 
   await t.test('a new disk that the service does not wait for gives a warning', async (t) => {

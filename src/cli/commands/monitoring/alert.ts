@@ -173,9 +173,12 @@ Example:
     if (deliver) {
       await deliverWithoutDaemon(folders, await readDefinition(folders, pool), log);
     } else if (failed) {
-      const failure = await scheduleRetry(pool, process.env).catch(asOperatingError);
-      if (failure) output.warning(`the service will not be started again later: ${failure.message}`);
-      recorded = await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log);
+      try {
+        recorded = await recordServiceFailure(folders, await readDefinition(folders, pool), process.env, log);
+      } finally {
+        const failure = await scheduleRetry(pool, process.env).catch(asOperatingError);
+        if (failure) output.warning(`the service will not be started again later: ${failure.message}`);
+      }
     }
     if (recorded) {
       const receivers = await readReceivers(folders, pool);

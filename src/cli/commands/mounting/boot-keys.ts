@@ -9,7 +9,7 @@ import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from 
 import { nativeIo } from '../../../base/native/native-io.js';
 import { exists } from '../../../base/owned-files.js';
 import { isInMemory, mountTable } from '../../../frontend/fuse/mount-table.js';
-import { fstabLines } from '../../../pool/config/fstab.js';
+import { fstabLinesOf } from '../../../pool/config/fstab.js';
 import { isKnownMountOption, parseMountOptions, splitMountOptions } from '../../../pool/config/mount-options.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
@@ -124,7 +124,7 @@ async function bootKeys({ name, encryption }: PoolDefinition): Promise<BootKey[]
     keys.push({ ...key, title: "the service's key", remedy: `Before the next boot, ${step}.` });
   }
 
-  const lines = fstabLines(await readText('/etc/fstab')).filter(({ source }) => source === name);
+  const lines = await fstabLinesOf(name);
   for (const { options } of lines) {
     const known = splitMountOptions([options.join(',')]).filter(isKnownMountOption);
     const { keyFile: file } = parseMountOptions(known);

@@ -136,6 +136,7 @@ export async function checkMount(
       // One late write at a shutdown must not keep the pool from starting at the next boot.
       const isUsualPlace = asService && definition.lastMountpoint === target;
       if (!isUsualPlace || !isErrno(error, 'ENOTEMPTY')) throw error;
+      if (await hasMountBelow(target)) throw error;
       await refuseBoundDirectories(target);
       await recordHiddenFiles(folders, definition, target, (_level, message) => output.warning(message));
     });
@@ -203,10 +204,14 @@ async function refuseOverDisks(folders: Folders, path: string, physical: string)
 /** A mount point with more directories than this is taken for one that is in use. */
 const EMPTY_DIRECTORIES_MAX = 10_000;
 
+async function hasMountBelow(path: string): Promise<boolean> {
+  const mounts = await mountTable();
+  return mounts.some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)));
+}
+
 /** Docker creates the directories of its volumes if they are missing. A mount hides nothing by covering those. */
 async function holdsFiles(path: string): Promise<boolean> {
-  const mounts = await mountTable();
-  if (mounts.some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)))) return true;
+  if (await hasMountBelow(path)) return true;
 
   const directories = [path];
   for (const directory of directories) {

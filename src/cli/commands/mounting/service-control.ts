@@ -96,12 +96,13 @@ async function mountDifference(
     return isWanted ? option : opposite;
   };
   const cachesWrites = status?.front_end?.flags.includes('WRITEBACK_CACHE');
+  const admitsOthers = wanted.allowOther ?? (!user && wanted.binding === 'channel');
   const lacking = present(
     lackOf(wanted.readOnly, 'ro', 'rw'),
     lackOf(wanted.noExec, 'noexec', 'exec'),
     lackOf(user || !wanted.setId, 'nosuid', 'suid'),
     lackOf(user || !wanted.devices, 'nodev', 'dev'),
-    lackOf(wanted.allowOther ?? !user, 'allow_other', 'noallow_other'),
+    lackOf(admitsOthers, 'allow_other', 'noallow_other'),
     wanted.writeThrough && cachesWrites === true && 'writethrough',
     !wanted.writeThrough && wanted.binding === 'channel' && cachesWrites === false && 'the write-back cache',
   );
@@ -133,6 +134,14 @@ export async function enableService(context: Context, options: UnitOptions, unit
   const status = await askStatus();
   const { output } = context;
   for (const { message } of status?.problems ?? []) output.warning(message);
+  const refusesChanges = status?.problems.some(({ code }) => code === 'read-only') === true;
+  if (refusesChanges && !parseMountOptions([options.mountOptions]).readOnly) {
+    refuse(
+      'EROFS',
+      `the service is enabled and running, but pool "${pool}" is read-only`,
+      `For the cause and its remedy, run: ostraka status ${pool}`,
+    );
+  }
   const difference = await mountDifference(options, status);
   if (difference !== undefined) {
     refuse(
@@ -153,8 +162,8 @@ export async function enableService(context: Context, options: UnitOptions, unit
 }
 
 /**
- * Has a failed service started again later, because systemd soon gives up and the disks may only be late. A missing key
- * does not come by itself.
+ * Sets a timer that starts a failed service again, because systemd soon gives up and the disks may only be late. A
+ * service that lacks its key gets no timer.
  */
 export async function scheduleRetry(pool: string, environment: NodeJS.ProcessEnv): Promise<void> {
   const { INVOCATION_ID: invocation, SERVICE_RESULT: result, EXIT_STATUS: status } = environment;

@@ -11,13 +11,13 @@ import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { resolvePlace } from '../../../data/disk/places.js';
+import { fstabLinesOf } from '../../../pool/config/fstab.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
-import { readText } from '../mounting/system.js';
 
 /** The most files of the user's that are named. `--json` lists them all. */
 const KEPT_SHOWN_MAX = 10;
@@ -123,20 +123,13 @@ async function askName(output: Output, name: string): Promise<string> {
   return typed ?? refuse('ECANCELED', 'no name was typed, so nothing was removed');
 }
 
-/** Returns the numbers of the lines of an fstab(5) that mount a pool. */
-export function fstabLinesOf(text: string, pool: string): number[] {
-  return text.split('\n').flatMap((line, index) => {
-    const [source, , type = ''] = line.trim().split(/\s+/);
-    return source === pool && /^(fuse\.)?ostraka$/.test(type) ? [index + 1] : [];
-  });
-}
-
 async function bootEntries(name: string): Promise<BootEntries> {
   const units: string[] = [];
   for (const path of Object.values(unitNames(name)).map((unit) => join(unitFolder(undefined), unit))) {
     if (await exists(path)) units.push(path);
   }
-  return { units, fstab_lines: fstabLinesOf(await readText('/etc/fstab'), name) };
+  const lines = await fstabLinesOf(name);
+  return { units, fstab_lines: lines.map(({ number }) => number) };
 }
 
 function showRemains(

@@ -13,14 +13,13 @@ import { parseKeep } from '../../../copies/backup/retention.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { readReceivers } from '../../../admin/monitoring/alerts/receivers.js';
+import { fstabLinesOf } from '../../../pool/config/fstab.js';
 import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
 import type { Context } from '../../shared/context.js';
 import { refuseKey } from '../backups/places.js';
-import { readText } from '../mounting/system.js';
 import { LINGER_WARNING } from '../mounting/service-control.js';
-import { fstabLinesOf } from '../pools/destroy.js';
 import { isOff, type Answers, type Present } from './setup-questions.js';
 
 const BACKUP_NAME = 'daily';
@@ -84,7 +83,8 @@ async function mountStep(
 
   const key = existing === undefined ? [] : option('--key-file', keyFile);
   const directory = (await exists(mount)) ? [] : [run('mkdir', '-p', mount)];
-  const isInFstab = fstabLinesOf(await readText('/etc/fstab'), name).length > 0;
+  const fstab = await fstabLinesOf(name);
+  const isInFstab = fstab.length > 0;
   if (!boot || isInFstab || !(await isManaged())) {
     if (boot && !isInFstab) output.warning('systemd is not running, so the pool will not be mounted at boot.');
     return {
