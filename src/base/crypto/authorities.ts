@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { asOperatingError, OperatingError } from '../errors.js';
 import { MiB } from '../limits.js';
+import { asUtf8 } from '../values/text.js';
 
 /** Debian's bundle of all public authorities has about 200 KiB. */
 const AUTHORITIES_BYTES_MAX = 4 * MiB;
@@ -12,7 +13,8 @@ export async function readAuthorities(path: string): Promise<string> {
   const hint = 'Give a file with the PEM certificate of the authority.';
   try {
     const found = await stat(path);
-    const text = found.isFile() && found.size <= AUTHORITIES_BYTES_MAX ? await readFile(path, 'utf8') : '';
+    const isPlausible = found.isFile() && found.size <= AUTHORITIES_BYTES_MAX;
+    const text = isPlausible ? asUtf8(await readFile(path)).toString() : '';
     if (text.includes('-----BEGIN CERTIFICATE-----')) return text;
   } catch (thrown) {
     throw new OperatingError(

@@ -1,5 +1,6 @@
 /** What an operator gives to unlock a pool: a passphrase, the content of a key file, or a recovery key. */
 import { Buffer, isUtf8 } from 'node:buffer';
+import { decodeWestern, trimInvisible } from '../values/text.js';
 import { KEY_BYTES } from './pool-keys.js';
 import { parseRecoveryKey } from './recovery-key.js';
 
@@ -23,7 +24,10 @@ function looksRandom(bytes: Uint8Array): boolean {
   );
 }
 
-/** Decodes UTF-8, or UTF-16 that has a byte order mark or only Latin letters. Returns undefined for anything else. */
+/**
+ * Decodes UTF-8, or UTF-16 that has a byte order mark or only Latin letters. Returns undefined for anything else.
+ * Stored slots depend on these exact rules, which take no binary key for text.
+ */
 function textOf(raw: Buffer): string | undefined {
   if (raw.length > 0 && raw.length % 2 === 0) {
     for (const bytes of [raw, Buffer.from(raw).swap16()]) {
@@ -32,16 +36,6 @@ function textOf(raw: Buffer): string | undefined {
     }
   }
   return isUtf8(raw) ? raw.toString() : undefined;
-}
-
-/** Removes white space, byte order marks and other invisible characters from both ends. */
-function trimmed(text: string): string {
-  const isStray = (at: number): boolean => /[\s\u200b\u200e\u200f\u2060]/.test(text.charAt(at));
-  let start = 0;
-  let end = text.length;
-  while (start < end && isStray(start)) start++;
-  while (start < end && isStray(end - 1)) end--;
-  return text.slice(start, end);
 }
 
 /** The bytes are a private field, so that logging this object reveals nothing. */
@@ -80,10 +74,16 @@ export class Secret {
     return this.#bytes.length;
   }
 
+  /** Whether it holds nothing but space and invisible characters. */
+  get isBlank(): boolean {
+    const text = textOf(this.#given);
+    return text !== undefined && trimInvisible(text) === '';
+  }
+
   get #plainText(): string {
     return this.isRandom && this.recoveryKey === undefined
       ? ''
-      : trimmed(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
+      : trimInvisible(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
   }
 
   /**
@@ -101,11 +101,15 @@ export class Secret {
    */
   otherForms(): Secret[] {
     const text = this.#plainText;
-    if (text === '') return [];
+    if (text === '') {
+      const western = this.isRandom || this.isBlank ? undefined : decodeWestern(this.#given);
+      return western === undefined ? [] : [new Secret(western).plain()];
+    }
     const lines = `${text}\n`.replaceAll('\n', '\r\n');
     const forms = [`${text} `, lines, BYTE_ORDER_MARK + lines, Buffer.from(BYTE_ORDER_MARK + lines, 'utf16le')];
     // A key that was typed from paper has spaces between its groups, or line breaks.
     forms.unshift(text.replace(/\s+/g, ''));
+    if (!/[^\s -\xff]/.test(text)) forms.push(Buffer.from(text, 'latin1'), Buffer.from(lines, 'latin1'));
     const tried = [this.#bytes, this.plain().#bytes];
     return forms.map((form) => new Secret(form)).filter((form) => !tried.some((bytes) => bytes.equals(form.#bytes)));
   }

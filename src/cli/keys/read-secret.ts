@@ -1,49 +1,21 @@
 /** Reads keys and passphrases from files, standard input and the terminal. */
-import { Buffer } from 'node:buffer';
-import { createReadStream } from 'node:fs';
 import { realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { NewSlot } from '../../base/crypto/key-slots.js';
 import { Secret } from '../../base/crypto/secret.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
-import { MiB } from '../../base/limits.js';
+import { ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWord } from '../../base/printable.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
+import { readSavedBytes, readSecretText, STANDARD_INPUT } from '../shared/saved-file.js';
 import type { KeyContext } from './key-context.js';
 
-/** The name of a key file that means standard input. */
-export const STANDARD_INPUT = '-';
-/** A longer file was probably named by mistake, and a device such as /dev/urandom has no end. */
-const KEY_FILE_BYTES_MAX = 1 * MiB;
 /** A shorter passphrase gets a warning. */
 const SHORT_PASSPHRASE_BYTES = 12;
 
-/**
- * Returns the content of a key file, which may be empty. It may also be a pipe.
- * @param what how an error message names the file
- * @throws OperatingError EINVAL if it is too large, or the error of a failed read
- */
-export async function readSecretFile(file: string, what = 'the key file'): Promise<Secret> {
-  nativeIo().forbidCoreDumps();
-  const path = file === STANDARD_INPUT ? undefined : resolve(file);
-  const pieces: Buffer[] = [];
-  let bytes = 0;
-  try {
-    const input: AsyncIterable<Buffer> = path === undefined ? process.stdin : createReadStream(path);
-    for await (const piece of input) {
-      pieces.push(piece);
-      bytes += piece.length;
-      if (bytes > KEY_FILE_BYTES_MAX) break;
-    }
-  } catch (thrown) {
-    const { code, message } = asOperatingError(thrown);
-    if (code === 'ENOENT') throw new OperatingError(code, `${what} does not exist`, { path });
-    if (code === 'EISDIR') throw new OperatingError('EINVAL', `${what} is a directory`, { path });
-    throw new OperatingError(code, `${what} cannot be read: ${message}`, { path });
-  }
-  if (bytes > KEY_FILE_BYTES_MAX) throw new OperatingError('EINVAL', `${what} is larger than 1 MiB`, { path });
-  return new Secret(Buffer.concat(pieces));
+/** Returns the content of a key file, which may be empty. It may also be a pipe. */
+export async function readSecretFile(file: string): Promise<Secret> {
+  return new Secret(await readSavedBytes(file, 'the key file'));
 }
 
 /** Whether the key is typed: no file is named, or it is standard input and that is a terminal. */
@@ -51,15 +23,33 @@ export function isTyped({ output }: KeyContext, file: string | undefined): file 
   return file === undefined || (file === STANDARD_INPUT && output.interactive);
 }
 
-/** Works like `readSecretFile`, but refuses an empty file, and warns if other users can read it. */
-export async function readKeyFile({ output }: KeyContext, file: string): Promise<Secret> {
-  const secret = await readSecretFile(file);
-  if (file === STANDARD_INPUT && secret.length === 0) refuse('EINVAL', 'standard input holds no key');
-  if (secret.length === 0) throw new OperatingError('EINVAL', 'the key file is empty', { path: resolve(file) });
+/** Warns if other users can read a file that holds a secret. */
+export async function warnOfReaders({ output }: KeyContext, file: string): Promise<void> {
   const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
   if (found?.isFile() === true && (found.mode & 0o044) !== 0) {
     output.warning(`other users can read the key file. Protect it: chmod 600 ${shellWord(resolve(file))}`);
   }
+}
+
+function refuseEmptyKey(file: string): never {
+  if (file === STANDARD_INPUT) refuse('EINVAL', 'standard input holds no key');
+  throw new OperatingError('EINVAL', 'the key file is empty', { path: resolve(file) });
+}
+
+/** Reads a key that is to open something. Earlier releases made slots for blank keys, so those get only a warning. */
+export async function readKeyFile(context: KeyContext, file: string): Promise<Secret> {
+  const secret = await readSecretFile(file);
+  if (secret.length === 0) refuseEmptyKey(file);
+  if (secret.isBlank) context.output.warning('the key file is blank. If it is the right key, change it now.');
+  await warnOfReaders(context, file);
+  return secret;
+}
+
+/** Reads a key that is to protect something. @throws OperatingError EINVAL if it is blank */
+export async function readNewKeyFile(context: KeyContext, file: string): Promise<Secret> {
+  const secret = await readSecretFile(file);
+  if (secret.isBlank) refuseEmptyKey(file);
+  await warnOfReaders(context, file);
   return secret;
 }
 
@@ -132,7 +122,7 @@ export async function readNewSecret(
   if (isTyped(context, file)) {
     secret = await askTwice(context, option);
   } else {
-    secret = await readKeyFile(context, file);
+    secret = await readNewKeyFile(context, file);
     await checkKeyFilePlace(context, file, places);
   }
   if (secret.plain().length < SHORT_PASSPHRASE_BYTES) {
@@ -148,6 +138,7 @@ async function askTwice(context: KeyContext, option: string): Promise<Secret> {
     });
   }
   const secret = await askPassphrase(context, 'New passphrase: ');
+  if (secret.isBlank) refuse('EINVAL', 'the passphrase is blank', 'Nothing was changed.');
   const repeated = await askPassphrase(context, 'Repeat the new passphrase: ');
   if (secret.reveal().equals(repeated.reveal())) return secret;
   return refuse('EINVAL', 'the two passphrases differ', 'Nothing was changed. Run the command again.');
@@ -163,10 +154,7 @@ export async function readPassword(
   option: string,
   asks: 'once' | 'twice',
 ): Promise<string> {
-  if (!isTyped(context, file)) {
-    const secret = await readSecretFile(file, `the file of ${option}`);
-    return secret.reveal().toString().trim();
-  }
+  if (!isTyped(context, file)) return readSecretText(file, `the file of ${option}`);
   const { output } = context;
   if (!output.interactive) {
     refuse('EINVAL', 'there is no terminal on which to ask for the password', `Give ${option} FILE.`);

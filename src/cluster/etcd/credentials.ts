@@ -7,6 +7,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { validityOf } from '../../base/crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { asUtf8, decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_REREAD_MS } from '../limits.js';
 
@@ -18,7 +19,7 @@ export interface Access {
 
 async function read(what: string, path: string | undefined): Promise<Buffer | undefined> {
   if (path === undefined) return undefined;
-  return readFile(path).catch((thrown: unknown) => {
+  return readFile(path).then(asUtf8, (thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);
     throw new OperatingError(code, `cannot read etcd's ${what}: ${message}`, { path });
   });
@@ -51,10 +52,12 @@ async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['
   if ((user === undefined) !== (passwordFile === undefined)) {
     refuse('EINVAL', 'give --etcd-user and --etcd-password-file together');
   }
-  const password = await read('password file', passwordFile);
-  return user === undefined || password === undefined
-    ? undefined
-    : { name: user, password: password.toString().replace(/\r?\n$/, '') };
+  const saved = await read('password file', passwordFile);
+  if (user === undefined || saved === undefined) return undefined;
+  const text = decodeText(saved) ?? decodeWestern(saved) ?? saved.toString();
+  if (trimInvisible(text) === '') refuse('EINVAL', `etcd's password file ${passwordFile ?? ''} is empty`);
+  // etcd has the password already, so spaces around it may belong to it.
+  return { name: user, password: text.replace(/[\r\n]+$/, '') };
 }
 
 const readAccess = async (settings: EtcdSettings): Promise<Access> => ({

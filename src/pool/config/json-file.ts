@@ -7,7 +7,7 @@ import { isUtf8, type Buffer } from 'node:buffer';
 import { constants, open } from 'node:fs/promises';
 import { OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
-import { withoutByteOrderMark } from '../../base/values/text.js';
+import { withoutByteOrderMark, decodeUtf16 } from '../../base/values/text.js';
 
 /** The definition of the largest pool is far smaller. */
 const FILE_BYTES_MAX = 4 * MiB;
@@ -58,10 +58,8 @@ export function parseJsonFile(bytes: Buffer): JsonFile {
 
 /** JSON begins with an ASCII character, so a zero byte there shows UTF-16 even without a byte order mark. */
 function decode(bytes: Buffer): string {
-  const start = bytes.toString('hex', 0, 2);
-  const even = bytes.subarray(0, bytes.length - (bytes.length % 2));
-  if (/^(fffe|(?!00)..00)$/.test(start)) return withoutByteOrderMark(even.toString('utf16le'));
-  if (/^(feff|00(?!00)..)$/.test(start)) return withoutByteOrderMark(even.swap16().toString('utf16le'));
+  const wide = decodeUtf16(bytes);
+  if (wide !== undefined) return wide;
   const text = withoutByteOrderMark(bytes.toString('utf8'));
   // A path in another encoding would name a directory that does not exist.
   if (!isUtf8(bytes)) {

@@ -9,6 +9,7 @@ import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
+import { asUtf8 } from '../../base/values/text.js';
 import { LIMIT_NAMES, limitMax, type LimitName } from '../../frontend/s3/api/load.js';
 import { parseNetwork } from '../../frontend/s3/policy/scalars.js';
 
@@ -108,7 +109,7 @@ export function isExposed({ host, tls }: Listening): boolean {
 async function readPem(file: string): Promise<Buffer> {
   try {
     const found = await stat(file);
-    if (found.isFile() && found.size > 0 && found.size <= PEM_BYTES_MAX) return await readFile(file);
+    if (found.isFile() && found.size > 0 && found.size <= PEM_BYTES_MAX) return asUtf8(await readFile(file));
   } catch (error) {
     throw asOperatingError(error, {
       path: file,

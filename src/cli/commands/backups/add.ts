@@ -10,7 +10,7 @@ import { checkBackupName } from '../../../copies/backup/definitions.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
 import { parseKeep } from '../../../copies/backup/retention.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
-import { isTyped, readKeyFile, readNewSecret } from '../../keys/read-secret.js';
+import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, parseSeconds } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
@@ -62,7 +62,7 @@ async function refuseMountpoint(session: Session, address: string): Promise<void
 }
 
 async function readNewBackupKey(session: Session, file: string | undefined): Promise<Secret> {
-  if (!isTyped(session, file)) return readKeyFile(session, file);
+  if (!isTyped(session, file)) return readNewKeyFile(session, file);
   const { secret } = await readNewSecret(session, undefined, '--backup-key-file', { directories: [] });
   return secret;
 }

@@ -10,8 +10,9 @@ import { mountOf, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import type { RepositoryKey } from '../../../copies/backup/repository/api.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
-import { placesOf, STANDARD_INPUT } from '../../keys/read-secret.js';
+import { placesOf } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
+import { STANDARD_INPUT } from '../../shared/saved-file.js';
 import { assignment } from '../mounting/service-units.js';
 import { readText } from '../mounting/system.js';
 

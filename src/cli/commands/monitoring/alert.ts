@@ -33,11 +33,11 @@ import {
   type ReceiverReport,
 } from '../../../admin/monitoring/api/event-report.js';
 import { readEventState } from '../../../admin/monitoring/events/event-store.js';
-import { readSecretFile } from '../../keys/read-secret.js';
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL, type Given } from '../../shared/parameters.js';
+import { readSecretText } from '../../shared/saved-file.js';
 import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { scheduleRetry } from '../mounting/service-control.js';
@@ -275,11 +275,6 @@ function parseId(text: string): number {
   return refuse('EINVAL', 'a receiver is named by its number', '"ostraka alert list" shows the numbers.');
 }
 
-async function readUrl(file: string): Promise<string> {
-  const secret = await readSecretFile(file, 'the webhook file');
-  return secret.reveal().toString().trim();
-}
-
 const mayExecute = (path: string): Promise<boolean> => access(path, constants.X_OK).then(() => true, orElse(false));
 
 async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinition, path: string): Promise<void> {
@@ -314,7 +309,7 @@ async function targetOf({
   if (format !== undefined && (mail ?? command) !== undefined) refuse('EINVAL', '--format applies only to a webhook');
   if (mail !== undefined) return { type: 'mail', target: mail };
   if (command !== undefined) return { type: 'command', target: resolve(command) };
-  return { type: 'webhook', target: webhook ?? (await readUrl(webhookFile ?? '')) };
+  return { type: 'webhook', target: webhook ?? (await readSecretText(webhookFile ?? '', 'the webhook file')) };
 }
 
 /** Returns a handler for the refusal by a daemon of a release without alerts. */

@@ -20,6 +20,7 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { names, parseOwnerId, type Given, POOL, parseExpiry, parseSeconds, repeated } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
+import { readSecretText } from '../../shared/saved-file.js';
 import { noneYet, formatNames, formatTime, formatDay } from '../../shared/values.js';
 import { readBytes, readDocument } from './document.js';
 
@@ -217,8 +218,7 @@ another server.`,
       'photos app --access-key app --secret-file secret.txt',
     ],
   }).action(async ({ output, ask }, { user, reuseName, expires, accessKey, secretFile, ...given }) => {
-    const secretText = secretFile === undefined ? undefined : await readDocument(secretFile, 'secret');
-    const secretKey = secretText?.replace(/[\r\n]+$/, '');
+    const secretKey = secretFile === undefined ? undefined : await readSecretText(secretFile, 'the secret file');
     const made = await ask({
       verb: 'key-create',
       user,

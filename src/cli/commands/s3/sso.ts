@@ -1,14 +1,14 @@
 /** `ostraka sso`: manages the OpenID Connect providers. */
 import type { ControlRequest } from '../../../admin/operations.js';
 import type { ProviderReport, ProviderTestReport } from '../../../admin/sso/settings.js';
-import { asOperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { SSO_CALLBACK_PATH } from '../../../frontend/console/api/messages.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, names, parseOwnerId, POOL, repeated, type Given } from '../../shared/parameters.js';
+import { readSecretText } from '../../shared/saved-file.js';
 import { formatNames } from '../../shared/values.js';
-import { readDocument } from './document.js';
 
 const PROVIDER = { ...POOL, '<PROVIDER>': 'the name that "ostraka sso list" shows' } as const;
 
@@ -43,10 +43,7 @@ function parseMapping(text: string): { value: string; group: string } {
 /** An empty name stands for an empty file, which removes the setting. */
 async function readOption(file: string | undefined, what: string): Promise<string | undefined> {
   if (file === undefined || file === '') return file;
-  const document = await readDocument(file, what);
-  const text = document.trim();
-  if (text === '') refuse('EINVAL', `the file with the ${what} is empty`);
-  return text;
+  return readSecretText(file, `the file with the ${what}`);
 }
 
 async function settingsOf(given: Given<typeof OPTIONS>): Promise<Omit<ControlRequest<'sso-edit'>, 'verb' | 'name'>> {

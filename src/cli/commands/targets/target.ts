@@ -3,13 +3,13 @@ import { resolve } from 'node:path';
 import type { ControlRequest } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { spanText } from '../../../admin/monitoring/api/copies-text.js';
 import { behindText, droppedText, refusedText, lacksText } from '../../../admin/monitoring/api/targets-text.js';
 import { BACKLOG_DEFAULT } from '../../../copies/targets/limits.js';
-import { readKeyFile } from '../../keys/read-secret.js';
+import { warnOfReaders } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { type Given, invalid, names, POOL } from '../../shared/parameters.js';
+import { readSecretText } from '../../shared/saved-file.js';
 import { formatNames, present } from '../../shared/values.js';
 import { ownCredentials } from '../backups/places.js';
 
@@ -39,12 +39,12 @@ async function accessOf(session: Session, given: Given<typeof ACCESS>): Promise<
   if ([webhook, webhookFile, nats, s3].filter((each) => each !== undefined).length !== 1) {
     refuse('EINVAL', 'give one of --webhook, --webhook-file, --nats and --s3');
   }
-  const read = async (file: string | undefined): Promise<string | undefined> => {
+  const read = async (file: string | undefined, what: string): Promise<string | undefined> => {
     if (file === undefined || file === '') return file;
-    const secret = await readKeyFile(session, file);
-    return withoutByteOrderMark(secret.reveal().toString()).trim();
+    await warnOfReaders(session, file);
+    return readSecretText(file, what);
   };
-  const url = webhook ?? nats ?? s3 ?? (await read(webhookFile)) ?? '';
+  const url = webhook ?? nats ?? s3 ?? (await read(webhookFile, 'the webhook file')) ?? '';
   const credentials = s3 === undefined ? undefined : ownCredentials(session, s3);
   if (credentials?.sessionToken !== undefined) {
     session.output.warning('the keys in the environment are temporary, so the replication will fail once they expire.');
@@ -54,7 +54,7 @@ async function accessOf(session: Session, given: Given<typeof ACCESS>): Promise<
   let kind: AccessFields['kind'] = 'webhook';
   if (s3 !== undefined) kind = 's3';
   else if (nats !== undefined) kind = 'nats';
-  return { kind, url, token: await read(tokenFile), ca, batch, subject, jetstream, credentials };
+  return { kind, url, token: await read(tokenFile, 'the token file'), ca, batch, subject, jetstream, credentials };
 }
 
 const add = remoteCommand('add', 'define a webhook, a NATS server or an S3 server as a target', {

@@ -5,6 +5,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import type { Cancel } from '../../../base/async/clock.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
+import { asUtf8 } from '../../../base/values/text.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { KeyPair } from '../api/shared-load.js';
 import { CERTIFICATE_BYTES_MAX, CERTIFICATE_CHECK_MS } from '../protocol/limits.js';
@@ -14,7 +15,7 @@ type Paths = NonNullable<S3ServerOptions['tls']>;
 async function readPem(path: string): Promise<Buffer> {
   try {
     const status = await stat(path);
-    if (status.isFile() && status.size > 0 && status.size <= CERTIFICATE_BYTES_MAX) return await readFile(path);
+    if (status.isFile() && status.size > 0 && status.size <= CERTIFICATE_BYTES_MAX) return asUtf8(await readFile(path));
   } catch (error) {
     const { code } = asOperatingError(error);
     throw new OperatingError(code, `cannot read ${path} (${code})`, { path, cause: error });

@@ -1,0 +1,80 @@
+/** Reads the files that people save and name to a command: documents, passwords, tokens and keys. */
+import { Buffer } from 'node:buffer';
+import { createReadStream } from 'node:fs';
+import { resolve } from 'node:path';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
+import { nativeIo } from '../../base/native/native-io.js';
+import { decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
+import type { Output } from './output.js';
+
+/** The name of a file that means standard input. */
+export const STANDARD_INPUT = '-';
+/** A longer file was probably named by mistake, and a device such as /dev/urandom has no end. */
+const FILE_BYTES_MAX = 1 * MiB;
+
+/** It accepts the AWS CLI's file:// before a path. */
+export const pathOfFile = (file: string): string | undefined =>
+  file === STANDARD_INPUT ? undefined : resolve(file.replace(/^file:\/\//, ''));
+
+/**
+ * Reads a file, a pipe or standard input, and stops once it has more than `bytesMax`.
+ * @param what how an error names the file, such as "the key file"
+ */
+export async function readUpTo(file: string, what: string, bytesMax: number): Promise<Buffer> {
+  const path = pathOfFile(file);
+  const pieces: Buffer[] = [];
+  let bytes = 0;
+  try {
+    const input: AsyncIterable<Buffer> = path === undefined ? process.stdin : createReadStream(path);
+    for await (const piece of input) {
+      pieces.push(piece);
+      bytes += piece.length;
+      if (bytes > bytesMax) break;
+    }
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    if (code === 'ENOENT') throw new OperatingError(code, `${what} does not exist`, { path });
+    if (code === 'EISDIR') throw new OperatingError('EINVAL', `${what} is a directory`, { path });
+    throw new OperatingError(code, `${what} cannot be read: ${message}`, { path });
+  }
+  return Buffer.concat(pieces);
+}
+
+/** Reads a file that may hold a secret. @throws OperatingError EINVAL if it is too large, or the error of the read */
+export async function readSavedBytes(file: string, what: string): Promise<Buffer> {
+  nativeIo().forbidCoreDumps();
+  const bytes = await readUpTo(file, what, FILE_BYTES_MAX);
+  if (bytes.length <= FILE_BYTES_MAX) return bytes;
+  throw new OperatingError('EINVAL', `${what} is larger than 1 MiB`, { path: pathOfFile(file) });
+}
+
+export function refuseEncoding(file: string, what: string): never {
+  throw new OperatingError('EINVAL', `${what} is not text in UTF-8 or UTF-16`, {
+    path: pathOfFile(file),
+    hint: 'Save it as UTF-8.',
+  });
+}
+
+/**
+ * Reads text in UTF-8 or UTF-16.
+ * @param output with it, Windows-1252 is accepted too. That is a guess, so it gets a warning.
+ */
+export async function readSavedText(file: string, what: string, output?: Pick<Output, 'warning'>): Promise<string> {
+  const bytes = await readSavedBytes(file, what);
+  const text = decodeText(bytes);
+  if (text !== undefined) return text;
+  const western = decodeWestern(bytes);
+  if (western === undefined || output === undefined) refuseEncoding(file, what);
+  output.warning(`${what} is not in UTF-8, and is read as Windows-1252.`);
+  return western;
+}
+
+/** Reads a password, token or URL, without the space around it. @throws OperatingError EINVAL if it is blank */
+export async function readSecretText(file: string, what: string): Promise<string> {
+  const bytes = await readSavedBytes(file, what);
+  const text = decodeText(bytes) ?? decodeWestern(bytes) ?? refuseEncoding(file, what);
+  const secret = trimInvisible(text).replaceAll('\r\n', '\n');
+  if (secret === '') throw new OperatingError('EINVAL', `${what} is empty`, { path: pathOfFile(file) });
+  return secret;
+}
