@@ -2,7 +2,7 @@
 import t from 'tap';
 import * as v from 'valibot';
 import { s3Fields } from '../../src/cli/commands/monitoring/status.js';
-import { parseLimits, parseProxy } from '../../src/cli/commands/s3/servers.js';
+import { parseLimits, parseProxy } from '../../src/cli/commands/s3/server-options.js';
 import { s3SettingsSchema } from '../../src/pool/config/s3-settings.js';
 import { s3Report } from '../../src/admin/monitoring/api/server-report.js';
 import { noRefusals } from '../../src/frontend/s3/api/load.js';

@@ -205,7 +205,7 @@ export async function share(context: AccessContext, bucket: Bucket, request: Req
   warnings.push(...accessWarnings);
   if (/^(127(\.\d+){3}|\[::1\]|(.*\.)?localhost)$/.test(url.hostname)) {
     warnings.push(
-      'the URL works only on this machine; see "ostraka s3 enable --listen", ' +
+      'the URL works only on this machine; see "ostraka s3 set --listen", ' +
         'or give the address of a proxy with --endpoint',
     );
   }

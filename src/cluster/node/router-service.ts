@@ -13,6 +13,7 @@ import type { S3Settings } from '../../pool/config/s3-settings.js';
 import { launchWorker } from '../../pool/process/launch-worker.js';
 import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
 import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
+import { ignoreFailure } from '../../base/errors.js';
 
 export interface RouterServiceOptions
   extends
@@ -65,9 +66,16 @@ export class RouterService extends S3Runner {
     if (settings?.compat !== undefined) checkNodesKnow(await readRegistry(kv), 'minio-compat', '--compat minio');
     this.#changesInProgress++;
     try {
+      const before = this.settings;
       await this.configure(settings);
-      if (settings !== undefined) await shareSettings(kv, settings);
-      await view.refresh();
+      try {
+        if (settings !== undefined) await shareSettings(kv, settings);
+      } catch (error) {
+        await this.configure(before);
+        throw error;
+      }
+      // The change is made, and the view learns of it by its watch too.
+      await view.refresh().catch(ignoreFailure);
     } finally {
       this.#changesInProgress--;
     }

@@ -66,6 +66,6 @@ export async function screenRequest(
     request,
     403,
     'the console does not know this host name',
-    'Allow it with "ostraka console enable --domain".',
+    'Allow it with "ostraka console set --domain".',
   );
 }

@@ -13,7 +13,7 @@ import { checkCertificate, type Listening } from '../config/s3-settings.js';
 const RETRY_MS = 2000;
 
 function listenHint(code: string, verb: string): string | undefined {
-  const command = `"ostraka ${verb} enable --listen"`;
+  const command = `--listen of "ostraka ${verb} ${verb === 'website' ? 'set-server' : 'set'}" or "enable"`;
   const hints: Readonly<Partial<Record<string, string>>> = {
     EADDRINUSE: `Stop the program that uses the port, or choose another with ${command}.`,
     EADDRNOTAVAIL: `This machine does not have that address. Choose another with ${command}.`,

@@ -14,7 +14,7 @@ t.test('a key with a leading slash goes to the partition of the key without it',
   await cluster.json('one', 'bucket', 'create', NAME, Bucket);
   for (const Key of ['a', 'z']) await s3.putObject({ Bucket, Key, Body: Key, ACL: 'public-read' });
   await cluster.json('one', 'bucket', 'split', NAME, Bucket, '--at', 'm');
-  await cluster.json('one', 's3', 'enable', NAME, '--listen', '127.0.0.1:0', '--compat', 'minio');
+  await cluster.json('one', 's3', 'set', NAME, '--compat', 'minio');
   const grants = async (Key: string): Promise<number | undefined> =>
     (await s3.getObjectAcl({ Bucket, Key })).Grants?.length;
   for (const Key of ['/a', '/z']) {
@@ -33,4 +33,12 @@ t.test('a key with a leading slash goes to the partition of the key without it',
   for (const Key of ['b', 'y']) t.equal(await codeOf(s3.getObject({ Bucket, Key })), 'NoSuchKey');
   await cluster.json('two', 'bucket', 'set', NAME, Bucket, '--no-acls');
   t.same([await grants('a'), await grants('z')], [1, 1]);
+
+  await cluster.json('two', 's3', 'disable', NAME);
+  await cluster.json('one', 's3', 'set', NAME, '--block-public-access');
+  t.match(
+    await cluster.json('two', 's3', 'enable', NAME, '--listen', '127.0.0.1:0'),
+    { compat: 'minio', block_public_access: true },
+    'a node keeps the protections that were set through another',
+  );
 });

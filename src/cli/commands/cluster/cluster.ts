@@ -35,7 +35,7 @@ import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { withDaemon } from '../../shared/with-pool.js';
-import { listeningOf } from '../s3/servers.js';
+import { listeningOf } from '../s3/server-options.js';
 import {
   NEW_ETCD,
   etcdOptions,

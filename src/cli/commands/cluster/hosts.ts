@@ -29,7 +29,7 @@ import { recordSuccess } from '../../shared/audited.js';
 import { command, type Session } from '../../shared/command.js';
 import { invalid, parseSeconds, type Given } from '../../shared/parameters.js';
 import { formatTime, nowSeconds } from '../../shared/values.js';
-import { listeningOf } from '../s3/servers.js';
+import { listeningOf } from '../s3/server-options.js';
 import { startHost, withConnection } from './host-service.js';
 import { inRange, LEASE_OPTION, leaseSecondsOf, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';

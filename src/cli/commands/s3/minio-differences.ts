@@ -18,7 +18,7 @@ export async function minioDifferences(client: Client, pool: string): Promise<st
     '  A leading slash is part of a key, so "/a" does not find what MinIO has stored as "a".',
     '  In a new bucket, an upload with a public ACL is public.',
     '  AssumeRole without a role works only for users with imported policies.',
-    `To remove them, add --compat minio to the options of "ostraka s3 enable ${pool}".`,
+    `To remove them, run "ostraka s3 ${s3 === null ? 'enable' : 'set'} ${pool} --compat minio".`,
     acls,
   );
 }

@@ -1,20 +1,15 @@
 /** `ostraka website`: turns the address of websites on and off, and makes buckets websites. */
 import type { WebsiteReport } from '../../../admin/websites/operations.js';
 import { refuse } from '../../../base/errors.js';
-import { readDefinition, storeWebsiteSettings } from '../../../pool/config/pool-definition.js';
-import {
-  checkCertificate,
-  DEFAULT_WEBSITE_LISTEN,
-  parseDomain,
-  type WebsiteSettings,
-} from '../../../pool/config/s3-settings.js';
+import { DEFAULT_WEBSITE_LISTEN, type WebsiteSettings, parseListen } from '../../../pool/config/s3-settings.js';
 import { WEBSITE_XML_BYTES_MAX } from '../../../frontend/s3/protocol/limits.js';
 import { websiteServerReport, type WebsiteServerReport } from '../../../admin/monitoring/api/server-report.js';
 import { command, noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, invalid, POOL } from '../../shared/parameters.js';
+import { changeServer, configure, disableServer, type ServerKind } from './change-server.js';
 import { readDocument } from './document.js';
-import { configure, listeningOf, reportEnabled, TLS } from './servers.js';
+import { WEBSITE_OPTIONS, websiteChange } from './server-options.js';
 
 const BUCKET = { ...POOL, '<BUCKET>': 'the bucket' } as const;
 const SITE = {
@@ -30,44 +25,43 @@ const SITE = {
   },
 } as const;
 
+const SERVER: ServerKind<WebsiteSettings, WebsiteServerReport> = {
+  verb: 'website',
+  name: 'the server of websites',
+  risk: 'read and change the pages on their way',
+  defaults: () => parseListen(DEFAULT_WEBSITE_LISTEN),
+  read({ name, s3, website: settings }) {
+    if (s3 === undefined) {
+      refuse('EINVAL', `S3 is not enabled for pool "${name}"`, `Run "ostraka s3 enable ${name}" first.`);
+    }
+    return settings ?? SERVER.defaults();
+  },
+  apply: async (session, settings) =>
+    (await configure(session, { verb: 'website', settings })) ?? websiteServerReport(settings),
+};
+
 export const website = noun('website', 'serve buckets as static websites', {
   examples: ['enable photos', 'set photos blog --error 404.html'],
 }).of([
   command('enable', 'serve websites, now and at every later start', {
-    takes: {
-      ...POOL,
-      '--listen <ADDRESS:PORT>': { about: 'where to listen', default: DEFAULT_WEBSITE_LISTEN },
-      ...TLS,
-      '--domain <NAME>': 'serve each website at the host BUCKET.NAME',
-    },
+    takes: { ...POOL, ...WEBSITE_OPTIONS },
     help: `
 A website is also served at BUCKET.localhost, and at a host name that equals the
 name of its bucket. S3 must be enabled, and its limits and trusted proxies
-apply. Each call replaces all earlier options.`,
+apply. The default address is ${DEFAULT_WEBSITE_LISTEN}.
+
+"ostraka website set-server" changes single options. A further "enable" replaces
+the domain. It keeps the address and HTTPS, unless you name them.`,
     examples: ['photos', 'photos --listen :80 --domain sites.example.net'],
-  }).action(async ({ context, folders, output, pool }, { domain, ...given }) => {
-    const settings: WebsiteSettings = listeningOf(given);
-    if (domain !== undefined) settings.domain = parseDomain(domain);
-    await checkCertificate(settings);
-    const definition = await readDefinition(folders, pool);
-    if (definition.s3 === undefined) {
-      refuse('EINVAL', `S3 is not enabled for pool "${pool}"`, `Run "ostraka s3 enable ${pool}" first.`);
-    }
-    const report = await configureServer(context, settings);
-    reportEnabled(context, settings, report, 'read and change the pages on their way');
-    if (typeof report?.sites === 'string') {
-      output.line(`Pool "${pool}" serves websites at ${report.sites}`);
-    } else {
-      output.paragraph(
-        `Websites are enabled for pool "${pool}". They start with "ostraka mount" or "ostraka serve ${pool}".`,
-      );
-    }
-  }),
+  }).action((session, given) => changeWebsites(session, 'enable', given)),
+  command('set-server', 'change some options of the server of websites, and keep the others', {
+    takes: { ...POOL, ...WEBSITE_OPTIONS },
+    examples: ['photos --domain sites.example.net', 'photos --cert web.crt --key web.key'],
+  }).action((session, given) => changeWebsites(session, 'set', given)),
   command('disable', 'stop serving websites; their configurations are kept', { takes: POOL }).action(
     async ({ context, output, pool }) => {
-      await configureServer(context, undefined);
+      await disableServer(context, SERVER);
       output.line(`Websites are disabled for pool "${pool}".`);
-      output.result({ pool, enabled: false });
     },
   ),
   remoteCommand('set', 'make a bucket a website, or replace its configuration', {
@@ -113,13 +107,20 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
   }),
 ]);
 
-async function configureServer(
+async function changeWebsites(
   session: Session,
-  settings: WebsiteSettings | undefined,
-): Promise<WebsiteServerReport | null> {
-  const store = (): Promise<void> => storeWebsiteSettings(session.folders, session.pool, settings);
-  const answer = await configure(session, { verb: 'website', settings }, store);
-  return answer ?? websiteServerReport(settings);
+  how: 'enable' | 'set',
+  given: Given<typeof WEBSITE_OPTIONS>,
+): Promise<void> {
+  const { output, pool } = session;
+  const report = await changeServer(session, SERVER, how, websiteChange(given));
+  if (typeof report?.sites === 'string') {
+    output.line(`Pool "${pool}" serves websites at ${report.sites}`);
+  } else {
+    output.paragraph(
+      `Websites are enabled for pool "${pool}". They start with "ostraka mount" or "ostraka serve ${pool}".`,
+    );
+  }
 }
 
 async function documentOf({ index = 'index.html', error, redirectTo, file }: Given<typeof SITE>): Promise<string> {

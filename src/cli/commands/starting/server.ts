@@ -24,7 +24,7 @@ import { command, type Session } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { askDaemon, warnOfStart, withDaemon } from '../../shared/with-pool.js';
 import { checkMount, waitInForeground } from '../mounting/mount.js';
-import { listeningOf, TLS } from '../s3/servers.js';
+import { listeningOf, S3_OPTIONS } from '../s3/server-options.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 
 const PREFIXES = ['OSTRAKA', 'MINIO'];
@@ -63,7 +63,7 @@ async function takeRoot(session: Session): Promise<Root> {
 
 /** A hint of the daemon, which is only text, names other commands for what this one sets with its own options. */
 function withOwnOptions(hint: string | undefined): string | undefined {
-  return hint?.replace(/"ostraka (s3|console) enable --listen"/, '--listen or --console');
+  return hint?.replace(/--listen of "ostraka (s3|console) .*"/, '--listen or --console');
 }
 
 async function ensureBucket(client: Client, name: string): Promise<void> {
@@ -119,7 +119,8 @@ export const server = command('server', 'create or open a pool in these director
     '--console <ADDRESS:PORT>': 'where to serve the console (default: $OSTRAKA_CONSOLE, or 127.0.0.1:9001)',
     '--address <ADDRESS:PORT>': { about: "MinIO's name for --listen", conflicts: ['listen'] },
     '--console-address <ADDRESS:PORT>': { about: "MinIO's name for --console", conflicts: ['console'] },
-    ...TLS,
+    '--cert <FILE>': S3_OPTIONS['--cert <FILE>'],
+    '--key <FILE>': S3_OPTIONS['--key <FILE>'],
     '--plain-http': { about: 'forget the certificate of an earlier start', conflicts: ['cert'] },
     '--bucket <NAME>': repeated('create this bucket unless it exists'),
     '--mount <DIR>': 'also mount the pool here',

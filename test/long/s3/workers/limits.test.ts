@@ -24,6 +24,7 @@ const DATA = Buffer.from('content');
 /** Starts new workers with these limits, and returns a connection to each. */
 async function limitedTo(...limits: string[]): Promise<[Line, Line]> {
   const options = limits.flatMap((limit) => ['--limit', limit]);
+  await pool.ostraka(['s3', 'disable', pool.name]);
   await pool.ostraka(['s3', 'enable', pool.name, '--listen', '127.0.0.1:0', ...TWO_WORKERS.s3Arguments, ...options]);
   await s3.findEndpoint();
   const [first = 0, second = 0] = await workerPids(s3);

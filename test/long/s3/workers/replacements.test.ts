@@ -79,7 +79,7 @@ await t.test('a new worker has the last good certificate', async (t) => {
 });
 
 await t.test('a worker of another build refuses to start, until the daemon is restarted', async (t) => {
-  await enable();
+  await enable('--plain-http');
   for (const name of ['package.json', 'dist/bundle']) {
     await cp(join(packageRoot, name), pool.scratch(name), { recursive: true });
   }
