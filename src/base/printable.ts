@@ -9,6 +9,7 @@ const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\p{Cs}]/gu;
  * RAW_BYTE_BASE + B.
  */
 const RAW_BYTE_BASE = 0xdc00;
+const RAW_BYTE = /([\udc80-\udcff])/u;
 const UTF8_BYTES_MAX = 4;
 
 function escapeCharacter(character: string): string {
@@ -48,6 +49,20 @@ export function decodeName(bytes: Buffer): string {
   }
   return text;
 }
+
+/** The inverse of `decodeName`. */
+export function encodeName(text: string): Buffer {
+  const pieces = text.split(RAW_BYTE);
+  const bytesOf = (piece: string): Buffer =>
+    RAW_BYTE.test(piece) ? Buffer.of(piece.charCodeAt(0) - RAW_BYTE_BASE) : Buffer.from(piece);
+  return Buffer.concat(pieces.map(bytesOf));
+}
+
+export const hasRawBytes = (text: string): boolean => RAW_BYTE.test(text);
+
+/** These convert between a decoded name and the index's form, which has one character for each byte. */
+export const storedName = (text: string): string => encodeName(text).toString('latin1');
+export const nameFromStored = (bytes: string): string => decodeName(Buffer.from(bytes, 'latin1'));
 
 /** Returns the bytes of a name in which any byte may be written as %XX, with one character for each byte. */
 export function unescapeName(escaped: string): string {

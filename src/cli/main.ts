@@ -12,6 +12,7 @@ import { ownFolders } from '../pool/config/folders.js';
 import { runCommand } from './program.js';
 import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
+import { ownArguments } from './shared/typed-paths.js';
 
 async function main(): Promise<void> {
   const output = new Output();
@@ -32,7 +33,7 @@ async function main(): Promise<void> {
     });
   }
   try {
-    await runCommand({ folders: ownFolders(), output }, process.argv.slice(2));
+    await runCommand({ folders: ownFolders(), output }, await ownArguments());
   } catch (error) {
     reportIfBug(error);
     // commander prints its own errors, and `crash` prints a programmer error.

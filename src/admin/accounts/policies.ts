@@ -29,6 +29,8 @@ import {
 
 const attachmentFields = { policies: texts, users: names, groups: names, roles: names };
 
+const HAS_DIALECT = /"Dialect"\s*:/;
+
 async function createPolicy(
   accounts: Accounts,
   name: string,
@@ -43,8 +45,12 @@ async function createPolicy(
     const { asMinioPolicy } = await import('../../frontend/s3/policy/minio.js');
     document = asMinioPolicy(given);
   }
-  const { warnings } = parsePolicy(document, { kind: 'identity' });
+  const parsed = parsePolicy(document, { kind: 'identity' });
   return accounts.edit((edit) => {
+    const warnings = [...parsed.warnings];
+    if (HAS_DIALECT.test(edit.policy(name)?.document ?? '') && !HAS_DIALECT.test(document)) {
+      warnings.push("the earlier policy had MinIO's meaning, and this one has that of AWS. --minio keeps the former.");
+    }
     if (!replace && edit.policy(name) !== undefined) {
       alreadyExists('policy', name, 'Add --replace to change it wherever it is attached.');
     }

@@ -3,9 +3,15 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { text, about, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
+import { storedName } from '../../base/printable.js';
+import { respell } from '../../base/values/spellings.js';
+import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { SavedState } from '../../engine/history/snapshots/saved-state.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { keyAt } from '../../engine/objects/key-places.js';
 import { toBytes, toText } from '../../engine/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
@@ -32,23 +38,32 @@ interface Found {
   readonly name?: { readonly parent: number; readonly name: string };
 }
 
+/** Gives a typed path the spelling that it has in the present files, or in a snapshot. */
+export function spelledInPool({ index }: Pool, names: readonly string[], snapshot?: Snapshot): Promise<string[]> {
+  const states = [new SavedState(index, Infinity, systemClock)];
+  if (snapshot !== undefined) states.push(new SavedState(index, snapshot.id, systemClock));
+  return respell(names, async (path) => {
+    const search = (state: SavedState) => rowAt(state, path.map(storedName)).catch(ignoreCodes('ENOTDIR'));
+    const rows = await Promise.all(states.map(search));
+    return rows.some((row) => row !== undefined);
+  });
+}
+
 /**
  * It follows no symbolic links, because their targets may be paths of the machine.
  * @throws OperatingError ENOENT, ENOTDIR, EINVAL
  */
-export async function lookUp(
-  { namespace: { metadataStore } }: Pool,
-  path: string,
-  what = 'file or directory',
-): Promise<Found> {
+export async function lookUp(pool: Pool, path: string, what = 'file or directory'): Promise<Found> {
   // An unset variable must not stand for the whole pool.
   if (path === '') throw new OperatingError('EINVAL', 'the path is empty', { hint: 'Write / for the entire pool.' });
   let found: Found = { ino: ROOT_INO, isDirectory: true };
-  for (const part of path.split('/').filter((each) => each !== '' && each !== '.')) {
+  const { metadataStore } = pool.namespace;
+  const typed = path.split('/').filter((each) => each !== '' && each !== '.');
+  for (const part of await spelledInPool(pool, typed)) {
     if (!found.isDirectory) {
       throw new OperatingError('ENOTDIR', `"${toText(found.name?.name ?? '')}" is not a directory`, { path });
     }
-    const name = { parent: found.ino, name: toBytes(part) };
+    const name = { parent: found.ino, name: storedName(part) };
     const entry = await metadataStore.dirent(name.parent, name.name);
     const row = entry && (await metadataStore.inode(entry.ino));
     if (row === undefined) {

@@ -6,6 +6,7 @@ import { isDirectoryAddress } from '../../data/disk/object/directory-address.js'
 import { credentialsSchema } from '../../copies/backup/definitions.js';
 import { isValidDestination } from '../../copies/backup/open-destination.js';
 import { repositoryKeySchema } from '../../copies/backup/repository/api.js';
+import { INCLUDED_PATHS_MAX } from '../../engine/namespace/api/included-paths.js';
 import type { Host } from '../api/host.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';
@@ -33,6 +34,10 @@ export const key = about(
 );
 export const limit = about('In bytes for each second.', v.optional(integer(RATE_LIMIT_MIN)));
 export const path = about('A path from the root of the pool.', v.pipe(text, v.maxLength(4096)));
+export const paths = about(
+  'Several paths, in place of `path`.',
+  v.optional(v.pipe(v.array(path), v.nonEmpty(), v.maxLength(INCLUDED_PATHS_MAX))),
+);
 export const off = v.optional(flag, false);
 
 export const transfer = {
@@ -50,6 +55,15 @@ export function namesOf(given: string): string[] {
   if (given === '') refuse('EINVAL', 'the path is empty', 'Write / for the entire pool.');
   const names = given.split('/').filter((name) => name !== '' && name !== '.');
   return names.includes('..') ? refuse('EINVAL', `${given} contains ".."`, 'Give the path from the top.') : names;
+}
+
+/** @throws OperatingError EINVAL */
+export function pathsOf(request: {
+  readonly path: string;
+  readonly paths?: readonly string[] | undefined;
+}): string[][] {
+  if (request.paths !== undefined && request.path !== '/') refuse('EINVAL', 'the request has both "path" and "paths"');
+  return (request.paths ?? [request.path]).map(namesOf);
 }
 
 export function needWritable({ pool }: Host): void {

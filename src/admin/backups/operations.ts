@@ -7,6 +7,7 @@ import { keepSchema } from '../../copies/backup/definitions.js';
 import { pointReportSchema } from '../../copies/backup/results.js';
 import { stored } from '../../copies/backup/site.js';
 import { operation, scoped } from '../api/operation.js';
+import { spelledInPool } from '../api/paths.js';
 import { namesOf, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
@@ -205,10 +206,11 @@ const streamOperations = [
       const named = (name: string) =>
         host.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
+      const top = await spelledInPool(host.pool, namesOf(request.path));
       const fromStart = () => ({
         snapshot: snapshot === undefined ? withoutSnapshot(site) : named(snapshot),
         since: since === undefined ? since : named(since),
-        path: namesOf(request.path),
+        path: top,
       });
       const sending = resume === undefined ? fromStart() : await resumed(site, resume);
       return TransferTask.begin(host, connection, async (work, { output }) => ({

@@ -6,11 +6,12 @@ import { connectionVariables, PROXY_VARIABLES } from '../../pool/config/connecti
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { Backup, DestinationAccess } from '../../copies/backup/definitions.js';
 import { shown } from '../../copies/backup/site.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { Host } from '../api/host.js';
 
 export const recoverySchema = v.object({
   address: text,
-  path: about('The directory that is copied.', text),
+  path: about('The directories that are copied, separated by commas.', text),
   key_fingerprint: about('It is null if the backup has no key.', v.nullable(text)),
   accounts: flag,
   pool_is_encrypted: flag,
@@ -42,12 +43,12 @@ export function neededVariables(
 
 export function recoveryOf(
   { pool }: Host,
-  { target, whole, path, accounts }: Pick<Backup, 'target' | 'whole' | 'path' | 'accounts'>,
+  { target, whole, path, included, accounts }: Pick<Backup, 'target' | 'whole' | 'path' | 'included' | 'accounts'>,
   slot = target.key?.slot,
 ): Recovery {
   return {
     address: whole ?? target.address,
-    path: shown(path),
+    path: chosenPaths({ path, included }).map(shown).join(', '),
     key_fingerprint: slot === undefined ? null : slotFingerprint(slot),
     accounts,
     pool_is_encrypted: pool.keySlots !== undefined,

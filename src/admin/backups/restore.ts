@@ -6,12 +6,25 @@ import { ignoreCodes } from '../../base/expected-errors.js';
 import type { OpenPart } from '../../copies/backup/choose-parts.js';
 import { normaliseDestination } from '../../copies/backup/open-destination.js';
 import type { ReceiveResult } from '../../copies/backup/results.js';
+import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { operation } from '../api/operation.js';
-import { refuseForeignBucket } from '../api/paths.js';
+import { refuseForeignBucket, spelledInPool } from '../api/paths.js';
 import { SECONDS_MAX } from '../limits.js';
 import { definerOf } from './definer.js';
 import { TransferTask } from './transfer-task.js';
-import { address, credentials, directoryScope, key, limit, namesOf, off, path, transfer } from './fields.js';
+import {
+  address,
+  credentials,
+  directoryScope,
+  key,
+  limit,
+  namesOf,
+  off,
+  path,
+  transfer,
+  paths,
+  pathsOf,
+} from './fields.js';
 
 export const restoreOperations = [
   operation({
@@ -30,6 +43,7 @@ export const restoreOperations = [
       into: path,
       accounts: off,
       path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
+      paths,
       exact: about(
         'Brings back locks, buckets, versions and permissions as they were, wherever the files go.',
         v.optional(flag),
@@ -42,7 +56,10 @@ export const restoreOperations = [
       ),
     },
     ...transfer,
-    audit: { fields: ['name', 'address', 'into', 'path', 'at', 'point', 'accounts', 'exact'], answer: ['outcome'] },
+    audit: {
+      fields: ['name', 'address', 'into', 'path', 'paths', 'at', 'point', 'accounts', 'exact'],
+      answer: ['outcome'],
+    },
     async run(host, request, { connection }) {
       const { backups } = host;
       const { name, address: from } = request;
@@ -57,8 +74,8 @@ export const restoreOperations = [
       const options = {
         ...request,
         ...pointChoice,
-        into: namesOf(request.into),
-        path: namesOf(request.path),
+        into: await spelledInPool(host.pool, namesOf(request.into)),
+        ...choosePaths(pathsOf(request)),
         exact: request.exact === true,
         definer: definerOf(host),
       };

@@ -1,23 +1,43 @@
 /** The operations that define a backup and prepare its destination. */
 import * as v from 'valibot';
-import { about, integer, text, texts } from '../../base/data/schemas.js';
+import { about, integer, text, texts, flag } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { backupReportSchema } from '../../copies/backup/backup-report.js';
-import { type DestinationAccess, keepSchema } from '../../copies/backup/definitions.js';
-import { normaliseDestination, destinationsOverlap } from '../../copies/backup/open-destination.js';
+import type { Settings } from '../../copies/backup/backup-service.js';
+import { type DestinationAccess, keepSchema, type Backup } from '../../copies/backup/definitions.js';
+import { normaliseDestination, destinationsOverlap, refuseSealed } from '../../copies/backup/open-destination.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { formatKeep, parseKeep } from '../../copies/backup/retention.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../copies/backup/repository/api.js';
-import type { Work } from '../../copies/backup/site.js';
+import { shown, type Work } from '../../copies/backup/site.js';
+import { parseStoreAddress } from '../../data/disk/s3/address.js';
+import { choosePaths } from '../../engine/namespace/api/included-paths.js';
+import { NO_SCHEDULE, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
-import { always, operation, scoped } from '../api/operation.js';
-import { lookUp } from '../api/paths.js';
-import { address, credentials, directoryScope, key, limit, namesOf, needWritable, off, path } from './fields.js';
+import { always, operation, scoped, type Parsed } from '../api/operation.js';
+import { lookUp, spelledInPool } from '../api/paths.js';
+import { afterChange } from '../api/replacement.js';
+import { RATE_LIMIT_MIN } from '../limits.js';
+import {
+  address,
+  credentials,
+  directoryScope,
+  key,
+  limit,
+  namesOf,
+  needWritable,
+  off,
+  path,
+  paths,
+  pathsOf,
+} from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
+import { replacing } from './replace.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
 async function headerAt(host: Host, access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
@@ -41,6 +61,125 @@ function keyFrom(
     const { deriveKey } = await import('./derive-key.js');
     return deriveKey({ header: await headerAt(host, access, work), secret }, work.signal);
   });
+}
+
+/** The other machine parses the counts, and would refuse every run. */
+const checkedKeep = (keep: Schedule): Schedule | undefined => parseKeep(formatKeep(keep));
+
+/** @param whole the address, if the backup is that of a whole cluster */
+async function directoriesOf(
+  { pool }: Host,
+  typed: readonly string[][],
+  whole: string | undefined,
+): Promise<Pick<Settings, 'path' | 'included'>> {
+  const found: string[][] = [];
+  for (const names of typed) {
+    if (whole !== undefined && names.length > 0) {
+      refuse(
+        'EINVAL',
+        'the backup of a whole cluster copies all files',
+        'Leave out --path, or name one partition, such as NAME.0.',
+      );
+    }
+    const { isDirectory } = await lookUp(pool, shown(names), 'directory');
+    if (!isDirectory) refuse('ENOTDIR', `${shown(names)} is not a directory`);
+    found.push(await spelledInPool(pool, names));
+  }
+  return choosePaths(found);
+}
+
+function checkDestination({ pool }: Host, { target, parityPercent }: Settings): void {
+  const isMirror = isSshAddress(target.address);
+  if (isMirror && (target.key ?? target.credentials) !== undefined) refuse('EINVAL', 'only a repository has keys');
+  if (isMirror && parityPercent) {
+    refuse('EINVAL', 'only a repository has parity', 'The other pool has its own code and scrubs.');
+  }
+  const disks = isMirror ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
+  if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, target.address))) {
+    refuse('EINVAL', 'a disk of the pool lies at this address');
+  }
+}
+
+async function examineRepository(
+  host: Host,
+  { target, whole }: Settings,
+  header: RepositoryHeader | undefined,
+  work: Work,
+) {
+  if (isSshAddress(target.address)) return undefined;
+  const { examine } = await import('./repository-access.js');
+  return examine(host, target, header, work, whole);
+}
+
+function define(
+  host: Host,
+  settings: Settings,
+  header: RepositoryHeader | undefined,
+  replaces: boolean,
+  connection: AbortSignal,
+) {
+  checkDestination(host, settings);
+  return host.backups.perform(connection, async (work) => {
+    const examined = await examineRepository(host, settings, header, work);
+    const report = await host.backups.add(settings, header, replaces, work);
+    return { ...report, warnings: examined?.warnings ?? [], recovery: recoveryOf(host, settings, examined?.slot) };
+  });
+}
+
+const setFields = {
+  name: text,
+  address: about('The place to which the destination has moved.', v.optional(address)),
+  credentials,
+  paths,
+  every: about('In seconds.', v.nullish(integer(1))),
+  keep: about(
+    'The periods that it omits keep their counts.',
+    v.nullish(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0))))),
+  ),
+  limit: v.nullish(integer(RATE_LIMIT_MIN)),
+  accounts: v.optional(flag),
+  expireOthers: v.optional(flag),
+  parity: about('In percent. 0 is none.', v.optional(integer(0, 50))),
+  verifyEvery: about('In seconds. 0 is never.', v.optional(integer(0))),
+  ...scoped,
+};
+
+function movedTo(
+  { cluster }: Host,
+  old: Backup,
+  request: Parsed<typeof setFields>,
+): Pick<Settings, 'target' | 'whole'> {
+  const { target, whole } = old;
+  if (request.address === undefined && request.credentials === undefined) return { target, whole };
+  refuseSealed(target);
+  const place = normaliseDestination(request.address ?? whole ?? target.address);
+  if (isSshAddress(place) !== isSshAddress(target.address)) {
+    refuse('EINVAL', 'a mirror and a repository cannot take the place of each other', 'Add a new backup.');
+  }
+  const own = whole === undefined ? place : partAddress(place, cluster?.partition ?? 0);
+  const takesKeys = place.startsWith('s3://') && parseStoreAddress(place).profile === undefined;
+  const storeKeys = request.credentials ?? (takesKeys ? target.credentials : undefined);
+  return { target: { ...target, address: own, credentials: storeKeys }, whole: whole && place };
+}
+
+async function changed(host: Host, old: Backup, request: Parsed<typeof setFields>): Promise<Settings> {
+  const typed = request.paths?.map(namesOf);
+  const choice = typed === undefined ? old : await directoriesOf(host, typed, old.whole);
+  const counts = { ...NO_SCHEDULE, ...old.keep };
+  for (const period of PERIODS) counts[period] = request.keep?.[period] ?? counts[period];
+  return {
+    name: old.name,
+    ...movedTo(host, old, request),
+    path: choice.path,
+    included: choice.included,
+    everySeconds: afterChange(old.everySeconds, request.every),
+    keep: afterChange(old.keep, request.keep && checkedKeep(counts)),
+    limit: afterChange(old.limit, request.limit),
+    accounts: request.accounts ?? old.accounts,
+    expiresOthers: request.expireOthers ?? old.expiresOthers,
+    parityPercent: request.parity ?? old.parityPercent,
+    verifySeconds: request.verifyEvery ?? old.verifySeconds,
+  };
 }
 
 export const setUpOperations = [
@@ -85,9 +224,13 @@ export const setUpOperations = [
         v.optional(v.nullable(v.pipe(text, v.maxLength(4096)))),
       ),
       path: v.optional(path, '/'),
-      every: about('In seconds. Without it, the backup runs only on request.', v.optional(integer(1))),
+      paths,
+      every: about(
+        'In seconds. With null, or without it in a new backup, it runs only on request.',
+        v.nullish(integer(1)),
+      ),
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
-      accounts: about('Users, keys and policies are copied too.', off),
+      accounts: about('Users, keys and policies are copied too.', v.optional(flag)),
       expireOthers: about('`keep` also applies to the points that other pools have written to the repository.', off),
       parity: about(
         'The parity of new packs in a repository, in percent. The default is 5, and 0 is none.',
@@ -112,6 +255,7 @@ export const setUpOperations = [
         'name',
         'address',
         'path',
+        'paths',
         'every',
         'keep',
         'limit',
@@ -123,19 +267,12 @@ export const setUpOperations = [
       ],
     },
     async run(host, request, { connection }) {
-      const { backups, pool } = host;
-      const { name, secret, every, keep, accounts, expireOthers, replace } = request;
+      const { backups } = host;
+      const { name, secret, every, keep, accounts = false, expireOthers, replace } = request;
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
       const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
       const whole = partition === undefined ? undefined : place.address;
-      if (whole !== undefined && namesOf(request.path).length > 0) {
-        refuse(
-          'EINVAL',
-          'the backup of a whole cluster copies all files',
-          'Leave out --path, or name one partition, such as NAME.0.',
-        );
-      }
-
+      const choice = await directoriesOf(host, pathsOf(request), whole);
       needWritable(host);
       if (secret !== undefined && (request.key ?? request.header) !== undefined) {
         refuse('EINVAL', '"secret" excludes "key" and "header"');
@@ -145,48 +282,69 @@ export const setUpOperations = [
         secret === undefined ? request : await keyFrom(host, place, secret, connection);
       const ownAddress = partition === undefined ? place.address : partAddress(place.address, partition);
       const destination = { ...place, address: ownAddress, key: repositoryKey };
-      const isMirror = isSshAddress(ownAddress);
-      if (isMirror && (destination.key ?? destination.credentials ?? header) !== undefined) {
-        refuse('EINVAL', 'only a repository has keys');
-      }
-      if (isMirror && request.parity) {
-        refuse('EINVAL', 'only a repository has parity', 'The other pool has its own code and scrubs.');
-      }
+      if (header !== undefined && isSshAddress(ownAddress)) refuse('EINVAL', 'only a repository has keys');
       if (header !== undefined && header.id !== destination.key?.store) {
         refuse('EINVAL', 'the key does not belong to the header');
       }
 
-      const disks = isMirror ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
-      if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, destination.address))) {
-        refuse('EINVAL', 'a disk of the pool lies at this address');
-      }
-
-      const names = namesOf(request.path);
-      const { isDirectory } = await lookUp(pool, request.path, 'directory');
-      if (!isDirectory) refuse('ENOTDIR', `${request.path} is not a directory`);
-      const settings = {
+      const wanted = {
         name,
         target: destination,
         whole,
-        path: names,
-        everySeconds: every,
-        // The other machine parses it, and would refuse every run.
-        keep: keep && parseKeep(formatKeep(keep)),
+        ...choice,
+        everySeconds: every ?? undefined,
+        keep: keep && checkedKeep(keep),
         limit: request.limit,
         accounts,
         expiresOthers: expireOthers,
         parityPercent: request.parity,
         verifySeconds: request.verifyEvery,
       };
-      return backups.perform(connection, async (work) => {
-        let examined;
-        if (!isMirror) {
-          const { examine } = await import('./repository-access.js');
-          examined = await examine(host, destination, header, work, whole);
-        }
-        const report = await backups.add(settings, header, replace, work);
-        return { ...report, warnings: examined?.warnings ?? [], recovery: recoveryOf(host, settings, examined?.slot) };
-      });
+      const old = replace ? await backups.definitions.get(name).catch(ignoreCodes('ENOENT')) : undefined;
+      const { settings, warnings } =
+        old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
+      const answer = await define(host, settings, header, replace, connection);
+      return { ...answer, warnings: [...answer.warnings, ...warnings] };
+    },
+  }),
+  operation({
+    name: 'backup-set',
+    summary: 'Change a backup; omitted fields keep their values, and null removes one',
+    access: 'console-or-named',
+    extraScope: directoryScope,
+    changes: true,
+    request: setFields,
+    route: { definition: 'existing' },
+    answer: v.object({ ...backupReportSchema.entries, warnings: texts }),
+    audit: {
+      fields: [
+        'name',
+        'address',
+        'paths',
+        'every',
+        'keep',
+        'limit',
+        'accounts',
+        'expireOthers',
+        'parity',
+        'verifyEvery',
+      ],
+    },
+    async run(host, request, { connection }) {
+      const { backups } = host;
+      needWritable(host);
+      const warnings: string[] = [];
+      const report = await backups.perform(connection, (work) =>
+        backups.edit(request.name, work, async (old) => {
+          const settings = await changed(host, old, request);
+          checkDestination(host, settings);
+          if (settings.target === old.target) return settings;
+          const examined = await examineRepository(host, settings, undefined, work);
+          warnings.push(...(examined?.warnings ?? []));
+          return settings;
+        }),
+      );
+      return { ...report, warnings };
     },
   }),
 ];

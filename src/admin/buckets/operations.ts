@@ -59,6 +59,8 @@ const setFields = {
     v.optional(flag),
   ),
   versioning: v.optional(versioningSchema),
+  uid: createFields.uid,
+  gid: createFields.gid,
 };
 
 /** No user has this name, so a bucket with this owner belongs to no user. */
@@ -99,7 +101,7 @@ function newBypass(
 
 async function setBucket(
   access: AccessContext,
-  { name, owner, versioning, ...change }: Parsed<typeof setFields>,
+  { name, owner, versioning, uid, gid, ...change }: Parsed<typeof setFields>,
 ): Promise<Bucket> {
   const { accounts, buckets } = access.store;
   const { settingsFor } = await bucketAccess();
@@ -113,7 +115,10 @@ async function setBucket(
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
   if (versioning !== undefined) bucket = await buckets.setVersioning(bucket, versioning);
   for (const [setting, value] of settings) await buckets.configure(bucket, setting, value);
-  if (owner !== undefined) await buckets.setOwner(bucket, owner ?? NO_OWNER);
+  const newOwner = owner === undefined ? bucket.owner : (owner ?? NO_OWNER);
+  const usual = bucket.files ?? accounts.user(newOwner) ?? defaultOwner();
+  const files = (uid ?? gid) === undefined ? undefined : { uid: uid ?? usual.uid, gid: gid ?? usual.gid };
+  if (owner !== undefined || files !== undefined) await buckets.setOwner(bucket, newOwner, files);
   return bucketNamed(access.store, name);
 }
 
@@ -255,7 +260,7 @@ export const bucketOperations = [
     request: setFields,
     answer: bucketReportSchema,
     route: byName,
-    audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private', 'acls'] },
+    audit: { fields: ['name', 'owner', 'versioning', 'policy', 'private', 'acls', 'uid', 'gid'] },
     run: async (host, request) => bucketReport(host, await setBucket(host, request)),
   }),
   operation({

@@ -10,7 +10,7 @@ import { shellWord } from '../../base/printable.js';
 import type { BackupReport } from '../../copies/backup/backup-report.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
-import { backupWarnings, overdueText, spanText } from '../monitoring/api/copies-text.js';
+import { backupWarnings, overdueText, spanText, copiedText } from '../monitoring/api/copies-text.js';
 import type { DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { survivalSentence } from '../monitoring/api/survival-text.js';
@@ -233,8 +233,8 @@ function addBackup(pool: string): string {
 
 function coverage({ status: { pool, backups } }: Evidence): Verdict | undefined {
   if (!backups) return open('unknown', 'The definitions of the backups cannot be read.', `status ${pool}`);
-  if (backups.some(({ path }) => path === '/')) return undefined;
-  const paths = [...new Set(backups.map(({ path }) => path))].join(', ');
+  if (backups.some((backup) => copiedText(backup) === '/')) return undefined;
+  const paths = [...new Set(backups.map(copiedText))].join(', ');
   const message = paths === '' ? 'The pool has no backup.' : `The backups copy only ${paths}.`;
   return open(paths, `${message} Files without one are lost with the machine.`, addBackup(pool), 'backup-add');
 }
@@ -260,7 +260,7 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
   if (good === null) return open('new', `Backup "${name}" has made no complete copy yet.`, run, 'backups');
   if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
 
-  const age = `Backup "${name}" has a good copy of ${backup.path} that is ${spanText(now - good.at)} old`;
+  const age = `Backup "${name}" has a good copy of ${copiedText(backup)} that is ${spanText(now - good.at)} old`;
   if (every !== null) return covered(`${age}, and runs every ${spanText(every)}.`);
   // The point returns when the operator has forgotten the backup for a month.
   const isOld = now - good.at > PERIOD_DAYS.monthly * DAY_SECONDS;
@@ -280,7 +280,7 @@ function isElsewhere(address: string, { fleeting, ownHosts = [] }: Evidence): bo
 
 function offSite(evidence: Evidence): Verdict | undefined {
   const { pool, backups } = evidence.status;
-  const whole = backups?.filter(({ path }) => path === '/') ?? [];
+  const whole = backups?.filter((backup) => copiedText(backup) === '/') ?? [];
   const candidates = whole.length > 0 ? whole : (backups ?? []);
   const remote = candidates.filter(({ target }) => isElsewhere(target, evidence));
   const good = remote.find(({ last_good: copy, overdue }) => copy !== null && !overdue);

@@ -19,6 +19,7 @@ import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import type { PointReport } from '../../copies/backup/results.js';
 import { type Site, stored } from '../../copies/backup/site.js';
 import type { Destination } from '../../copies/backup/destination.js';
+import type { PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
 
@@ -47,15 +48,14 @@ export class BackupCopies {
     private readonly unverified: boolean,
   ) {}
 
-  /** @param path the directory that the backup copies */
   static async open(
     pool: Pool,
     site: Site,
     destination: Destination,
-    path: readonly string[],
+    { path, included }: PathChoice,
     unverified: boolean,
   ): Promise<BackupCopies> {
-    const kept = await site.states(path);
+    const kept = await site.states(path, included);
     const states = new Map(kept.map(({ state, snapshot }) => [state.id as string, snapshot]));
     const listed = await destination.points();
     const points = listed.map((point) => ({ ...point, snapshot: states.get(point.state) }));

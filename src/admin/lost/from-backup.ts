@@ -40,7 +40,7 @@ export async function putBackFrom(
 
   const { hasUnverified } = await changing(pool, (open) =>
     backups.readFrom(backup.target, backup.limit, work, async (destination) => {
-      const copies = await BackupCopies.open(pool, backups.site, destination, backup.path, unverified);
+      const copies = await BackupCopies.open(pool, backups.site, destination, backup, unverified);
       work.gauge.begin('receiving');
       work.gauge.expect({ count: 0, bytes: before.bytes });
       for await (const id of filesWith(pool, await lostNow())) {

@@ -18,6 +18,7 @@ import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Service, WholeCluster } from '../api/host.js';
 import { declaring } from '../api/operation.js';
 import { SCOPES } from '../../pool/config/cluster-settings.js';
+import { changing, receiverChangeSchema } from '../monitoring/alerts/receiver-change.js';
 
 const clusterOperation = declaring<Service, { readonly on: 'service'; readonly anyNode: true }>({
   on: 'service',
@@ -88,6 +89,16 @@ export const wholeClusterOperations = [
       clusterOf(service)
         .changeReceivers(adding({ type, target, format, level, smtp, addedAt: systemClock.now().seconds }))
         .then(receiverReport),
+  }),
+  clusterOperation({
+    name: 'alert-set-all',
+    summary: "Change one of a cluster's alert receivers; omitted fields keep their values",
+    access: 'named',
+    changes: true,
+    request: { id: integer(1), ...receiverChangeSchema.entries },
+    answer: receiverReportSchema,
+    audit: { fields: ['id', 'level'], answer: ['receiver'] },
+    run: (service, { id, ...change }) => clusterOf(service).changeReceivers(changing(id, change)).then(receiverReport),
   }),
   clusterOperation({
     name: 'alert-remove-all',

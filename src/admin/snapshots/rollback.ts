@@ -47,11 +47,11 @@ export type RollbackItem = Infer<typeof rollbackItemSchema>;
 export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
   const { rollbacks, snapshots } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
-  const top = storedPath(request.path, request.escaped === true);
-  const isInside = (path: readonly string[] | undefined): boolean =>
-    path !== undefined && top.every((name, depth) => path[depth] === name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
+    const top = await storedPath(host, snapshot, request.path, request.escaped);
+    const isInside = (path: readonly string[] | undefined): boolean =>
+      path !== undefined && top.every((name, depth) => path[depth] === name);
     await rollbacks.check(snapshot, top);
     for await (const { change, path, from } of snapshots.diff(snapshot, undefined)) {
       // What came in from outside is removed, and what has left is copied back.
@@ -69,11 +69,11 @@ export function rollbackTask(
 ): PagedTask<RollbackItem, RollbackState> {
   const { rollbacks, snapshots } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
-  const top = storedPath(request.path, request.escaped === true);
   const named = (time: string): string => `before-rollback-${time}`;
   const presentName = named(timeName(host.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
   const none = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
   return new PagedTask<RollbackItem, RollbackState>(host.clock, none, async (task) => {
+    const top = await storedPath(host, snapshot, request.path, request.escaped);
     try {
       const totals = await rollbacks.run(snapshot, top, {
         presentName,

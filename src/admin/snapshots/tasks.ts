@@ -1,13 +1,14 @@
 /** Lists, compares, restores and deletes snapshots. Each of these can take long, and so is a paged task. */
 import { Buffer } from 'node:buffer';
 import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
-import { decodeName, unescapeName } from '../../base/printable.js';
+import { decodeName, unescapeName, storedName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../engine/namespace/api/modes.js';
 import type { Difference, RestoreProgress, Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
+import { spelledInPool } from '../api/paths.js';
 import {
   snapshotReport,
   type DeletionState,
@@ -28,8 +29,18 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
 };
 
 export const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
-export const storedPath = (names: readonly string[], escaped: boolean): string[] =>
-  names.map((name) => (escaped ? unescapeName(name) : Buffer.from(name).toString('latin1')));
+
+/** @param escaped the names come from a listing, and are exact. Otherwise a person has typed them. */
+export async function storedPath(
+  { pool }: Host,
+  snapshot: Snapshot,
+  names: readonly string[],
+  escaped = false,
+): Promise<string[]> {
+  if (escaped) return names.map(unescapeName);
+  const spelled = await spelledInPool(pool, names, snapshot);
+  return spelled.map(storedName);
+}
 
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {
   return {
@@ -89,8 +100,8 @@ export function restoreTask(
     try {
       task.state = await host.pool.namespace.snapshots.restore(
         snapshot,
-        storedPath(path, escaped),
-        storedPath(to, escaped),
+        await storedPath(host, snapshot, path, escaped),
+        await storedPath(host, snapshot, to, escaped),
         {
           onProgress: (progress) => {
             task.state = progress;

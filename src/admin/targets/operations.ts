@@ -15,11 +15,11 @@ import {
 import { checkBucketName } from '../../engine/objects/bucket-store.js';
 import { noSuchTarget } from '../../engine/objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import { accessFields } from '../../copies/targets/access.js';
-import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../copies/targets/limits.js';
-import { mergeTargetReports, targetReportSchema } from '../../copies/targets/target-report.js';
+import { BACKLOG_DEFAULT } from '../../copies/targets/limits.js';
+import { mergeTargetReports, targetReportSchema, type TargetReport } from '../../copies/targets/target-report.js';
 import type { Host } from '../api/host.js';
 import { always, ofBucket, operation } from '../api/operation.js';
+import { addFields, type Definition, replaced, setFields, withChange } from './definitions.js';
 
 const off = v.optional(flag, false);
 
@@ -52,6 +52,25 @@ const changed = {
   },
 } as const;
 
+const mergeOne = (answers: readonly TargetReport[]): TargetReport =>
+  mergeTargetReports(answers)[0] ?? refuse('EIO', 'no partition has answered');
+
+async function define({ targets: service, pool }: Host, request: Definition, replace: boolean): Promise<TargetReport> {
+  const { name, buckets = [], backlog = BACKLOG_DEFAULT } = request;
+  const { kind, url, token, ca, batch, subject, jetstream, credentials } = request;
+  for (const bucket of buckets) checkBucketName(bucket);
+  const disks = kind === 's3' ? pool.diskSet.membership.members.map(({ directory }) => directory) : [];
+  // A cluster also has a member in etcd.
+  if (disks.some((disk) => disk.startsWith('s3://') && storesOverlap(disk, url))) {
+    refuse('EINVAL', 'a disk of the pool lies at this address');
+  }
+
+  const access = { kind, url, token, ca, batch, subject, jetstream, credentials };
+  await service.add(name, access, { buckets, backlogMax: backlog }, replace);
+  const reports = await service.reports();
+  return reports.find((each) => each.name === name) ?? noSuchTarget(name);
+}
+
 const targets = [
   operation({
     name: 'target-list',
@@ -68,36 +87,30 @@ const targets = [
     summary: 'Define a webhook, a NATS server or an S3 server as a target',
     access: 'console-or-named',
     changes: true,
-    request: {
-      name: text,
-      ...accessFields,
-      buckets: about(
-        'Only these buckets may use the target. By default all may.',
-        v.optional(v.pipe(texts, v.maxLength(1000)), []),
-      ),
-      backlog: about(
-        `The most changes that wait for the target. The default is ${BACKLOG_DEFAULT}.`,
-        v.optional(integer(1, BACKLOG_MAX)),
-      ),
-      replace: off,
-    },
-    answer: targetReportSchema,
-    route: { merge: (answers) => mergeTargetReports(answers)[0] ?? refuse('EIO', 'no partition has answered') },
+    request: { ...addFields, replace: off },
+    answer: v.object({ ...targetReportSchema.entries, warnings: v.optional(texts) }),
+    route: { merge: mergeOne },
     audit: { fields: ['name', 'kind', 'buckets', 'backlog', 'replace'], answer: ['address'] },
-    async run({ targets: service, pool }, request) {
-      const { name, buckets, backlog = BACKLOG_DEFAULT, replace } = request;
-      const { kind, url, token, ca, batch, subject, jetstream, credentials } = request;
-      for (const bucket of buckets) checkBucketName(bucket);
-      const disks = kind === 's3' ? pool.diskSet.membership.members.map(({ directory }) => directory) : [];
-      // A cluster also has a member in etcd.
-      if (disks.some((disk) => disk.startsWith('s3://') && storesOverlap(disk, url))) {
-        refuse('EINVAL', 'a disk of the pool lies at this address');
-      }
-
-      const access = { kind, url, token, ca, batch, subject, jetstream, credentials };
-      await service.add(name, access, { buckets, backlogMax: backlog }, replace);
-      const reports = await service.reports();
-      return reports.find((each) => each.name === name) ?? noSuchTarget(name);
+    async run(host, request) {
+      const present = request.replace ? host.targets.definitionOf(request.name) : undefined;
+      if (present === undefined) return define(host, request, request.replace);
+      const { wanted, warnings } = replaced(present, request);
+      const report = await define(host, wanted, true);
+      return { ...report, warnings };
+    },
+  }),
+  operation({
+    name: 'target-set',
+    summary: 'Change a target; omitted fields keep their values, and null removes one',
+    access: 'console-or-named',
+    changes: true,
+    request: setFields,
+    answer: targetReportSchema,
+    route: { merge: mergeOne },
+    audit: { fields: ['name', 'kind', 'buckets', 'backlog'], answer: ['address'] },
+    run(host, request) {
+      const present = host.targets.definitionOf(request.name) ?? noSuchTarget(request.name);
+      return define(host, withChange(present, request), true);
     },
   }),
   operation({

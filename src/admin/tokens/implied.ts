@@ -24,6 +24,7 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'user-set': OF_USER,
   'key-create': OF_USER,
   'key-rotate': { 'key-create': [] },
+  'key-secret': { 'key-create': [] },
   'group-create': { ...OF_POLICIES, 'group-add': ['users'] },
   'role-create': OF_POLICIES,
   'role-set': { 'policy-attach': ['policies', 'trustUsers', 'trustGroups', 'trustPolicy'] },
@@ -42,6 +43,7 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'version-delete': { 'lock-set': ['bypassGovernance'] },
   // A backup with accounts holds their secrets.
   'backup-add': { 'key-create': ['accounts'] },
+  'backup-set': { 'key-create': ['accounts', 'address'] },
   'backup-restore': { 'bucket-set': [], 'key-create': ['accounts'], 'policy-attach': ['accounts'] },
 };
 

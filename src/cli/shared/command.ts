@@ -3,11 +3,16 @@
  */
 import { Argument, Option, type Command } from 'commander';
 import type { Requester } from '../../admin/operations.js';
+import { refuse } from '../../base/errors.js';
+import { hasRawBytes } from '../../base/printable.js';
 import { foldersOfPool } from '../../pool/config/state-on-disks.js';
 import type { Context } from './context.js';
+import type { Output } from './output.js';
 import type { Takes, Given, Parameter, Span } from './parameters.js';
 import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
+import { runInTurns, turnsOf, watchOptions } from './repetitions.js';
+import { expandHome, takesPath } from './typed-paths.js';
 import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
 
 /** The context of a running command. Its functions reach the pool that the command's argument names. */
@@ -20,6 +25,8 @@ export interface Session extends Context {
   readonly partitions?: 'all' | 'one' | undefined;
   /** While a command runs for one partition after another: the pools of all of them. */
   readonly siblings?: readonly string[];
+  /** While a command runs for one value of an option after another: which run this is. */
+  readonly turn?: { readonly isFirst: boolean; readonly isLast: boolean };
   /** Such as "disk add". */
   readonly title: string;
   /** The verb as it was typed, which may be an alias. */
@@ -101,6 +108,7 @@ export const noun = (name: string, description: string, help: Help) => ({
     (commands: readonly Declared[]): Declared =>
     (parent, context) => {
       const added = addCommand(parent, name, description, help).addOption(new Option('--endpoint <URL>').hideHelp());
+      watchOptions(added);
       for (const add of commands) add(added, context);
       return added;
     },
@@ -110,7 +118,7 @@ export const noun = (name: string, description: string, help: Help) => ({
 function addParameter(
   to: Command,
   spelling: string,
-  { about, collect, choices, required, conflicts = [], ...rest }: Parameter,
+  { about, collect, convert, choices, required, conflicts = [], ...rest }: Parameter,
 ): string {
   const added = spelling.startsWith('-') ? new Option(spelling, about) : new Argument(spelling, about);
   if (rest.default !== undefined) added.default(rest.default);
@@ -121,6 +129,7 @@ function addParameter(
     return placeholder === 'NAME' ? 'pool' : placeholder.toLowerCase();
   }
   if (collect !== undefined) added.argParser((text, earlier) => collect(text, earlier as never));
+  if (convert !== undefined) added.argParser(convert);
   to.addOption(added.makeOptionMandatory(required === true).conflicts([...conflicts]));
   return added.attributeName();
 }
@@ -136,13 +145,14 @@ function declaring(worksRemotely: boolean) {
       (parent, context, hidden) => {
         const added = addCommand(parent, names, description, help, hidden);
         const parameters = addParameters(added, takes, declared, worksRemotely);
+        watchOptions(added);
         return added.action(async () => {
           const invocation = await begin(context, added, parameters, declared, worksRemotely);
           const overriding = parameters.find(
-            (each) => each.span !== undefined && invocation.given[each.key] !== undefined,
+            (each) => each.span !== undefined && added.getOptionValue(each.key) !== undefined,
           );
           const span = overriding?.span ?? declared;
-          await runAction(run, invocation, span).finally(() => context.output.endProgress());
+          await runTurns(run, invocation, span).finally(() => context.output.endProgress());
         });
       },
   });
@@ -151,18 +161,39 @@ function declaring(worksRemotely: boolean) {
 /** A command line that was checked and converted. */
 interface Invocation {
   readonly session: Session;
-  readonly given: Record<string, unknown>;
+  /** The values for each run. There are several only if an option with `repetition: 'each'` was repeated. */
+  readonly turns: readonly Record<string, unknown>[];
   readonly asked: Asked;
+}
+
+function runTurns<T extends Takes>(
+  action: Action<T>,
+  { session, turns, asked }: Invocation,
+  span: Span | undefined,
+): Promise<unknown> {
+  let latest = session;
+  const runs = turns.map((given) => (output: Output) => {
+    const turn = { isFirst: given === turns[0], isLast: given === turns.at(-1) };
+    latest = sessionOf({ ...latest, output, turn });
+    return runAction(action, latest, given, asked, span);
+  });
+  return runInTurns(session.output, runs);
 }
 
 /** Runs a command's action once, or once for each partition of a cluster. */
 async function runAction<T extends Takes>(
   action: Action<T>,
-  { session, given, asked }: Invocation,
+  session: Session,
+  given: Record<string, unknown>,
+  asked: Asked,
   span: Span | undefined,
 ): Promise<unknown> {
   const { pools, partitions } = await reachOf(session, session.title, span, session.pool, asked);
-  const run = (own: Session, overrides = {}): Promise<unknown> => action(own, { ...given, ...overrides } as Given<T>);
+  const run = (own: Session, overrides = {}): Promise<unknown> =>
+    action(own, { ...given, ...overrides } as Given<T>).finally(() => {
+      // The next run must not ask for the key again.
+      if (own.unlocked !== undefined) session.unlocked = own.unlocked;
+    });
 
   if (span === 'own' && (pools !== undefined || asked === 'all')) {
     return run(session, given.partition === undefined ? { all: true } : {});
@@ -182,6 +213,7 @@ function addParameters(to: Command, takes: Takes, span: Span | undefined, worksR
     return {
       ...parameter,
       name: spelling.replace(/^(-\w, )?(\S+).*/, '$2'),
+      isPath: takesPath(spelling),
       key: addParameter(to, spelling, parameter),
     };
   });
@@ -220,6 +252,7 @@ interface Added extends Parameter {
   readonly name: string;
   /** The name of its value, such as `dryRun`. */
   readonly key: string;
+  readonly isPath: boolean;
 }
 
 interface Options {
@@ -274,6 +307,18 @@ async function connectRemote({ output }: Context, endpoint: string | undefined):
   return remotePools(output, endpoint);
 }
 
+/** Expands `~` in a path. @throws OperatingError EINVAL for bytes that Node would replace, and so name another file */
+function readValue(parameter: Pick<Added, 'name' | 'isPath' | 'inPool'>, value: unknown): unknown {
+  const { name, isPath, inPool } = parameter;
+  if (Array.isArray(value)) return value.map((each) => readValue(parameter, each));
+  if (typeof value !== 'string') return value;
+  if (!inPool && hasRawBytes(value)) {
+    const hint = isPath ? 'Rename it, or name a symbolic link to it.' : "Check the terminal's encoding.";
+    refuse('EINVAL', `the value of ${name} is not UTF-8`, hint);
+  }
+  return isPath ? expandHome(value) : value;
+}
+
 /** Returns the converted options and arguments by their keys. */
 function parseValues(
   parameters: readonly Added[],
@@ -284,8 +329,12 @@ function parseValues(
   for (const [place, { key }] of parameters.filter(isPositional).entries()) raw[key] = values[place];
 
   const given = { ...raw };
-  for (const { key, name, parse } of parameters) {
-    if (parse !== undefined && raw[key] !== undefined) given[key] = parse(raw[key] as never, name);
+  for (const parameter of parameters) {
+    const { key, name, parse } = parameter;
+    // `--no-policy` shares the value of `--policy`.
+    if (raw[key] === undefined || name.startsWith('--no-')) continue;
+    const value = readValue(parameter, raw[key]);
+    given[key] = parse === undefined ? value : parse(value as never, name);
   }
   return given;
 }
@@ -309,6 +358,8 @@ async function begin(
   const values = chosen.processedArgs as unknown[];
   const options = chosen.optsWithGlobals<Options>();
   context.output.wantsJson = options.json === true;
+  const combinations = turnsOf(chosen, parameters, context.output, usage);
+  const keyFile = readValue({ name: '--key-file', isPath: true }, options.keyFile) as string | undefined;
 
   // The `--endpoint` after "share" is an option of that command, and names no other machine.
   const trailing = parameters.some(({ key }) => key === 'endpoint') ? undefined : options.endpoint;
@@ -320,7 +371,9 @@ async function begin(
     refuseLocalOptions(parameters, options, usage);
   }
 
-  const poolPlace = parameters.filter(isPositional).findIndex(({ key }) => key === 'pool');
+  const positional = parameters.filter(isPositional);
+  for (const [place, parameter] of positional.entries()) values[place] = readValue(parameter, values[place]);
+  const poolPlace = positional.findIndex(({ key }) => key === 'pool');
   const typedPool = values[poolPlace];
   const mayBeFirstPartition = typeof typedPool === 'string' && typedPool.endsWith('.0');
   let remote = mayBeFirstPartition ? await connectRemote(context, endpoint) : undefined;
@@ -329,16 +382,17 @@ async function begin(
     values[poolPlace] = cluster ?? typedPool;
   }
   if (endpoint === undefined) await resolveArguments(context, chosen);
-  const given = parseValues(parameters, options, values);
+  const turns = combinations.map((own) => parseValues(parameters, { ...options, ...own }, values));
+  const [given = {}] = turns;
 
   remote ??= await connectRemote(context, endpoint);
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const typedVerb = chosen.parent?.args[0];
-  const session = sessionOf({ ...context, folders, remote, keyFile: options.keyFile, pool, title, usage, typedVerb });
+  const session = sessionOf({ ...context, folders, remote, keyFile, pool, title, usage, typedVerb });
 
-  if (wantsAllPartitions(parameters, options, span)) return { session, given, asked: 'all' };
-  return { session, given, asked: typedPool === pool ? 'name' : 'one' };
+  if (wantsAllPartitions(parameters, options, span)) return { session, turns, asked: 'all' };
+  return { session, turns, asked: typedPool === pool ? 'name' : 'one' };
 }
 
 function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 'ask'>): Session {

@@ -31,6 +31,15 @@ export interface Parameter {
   readonly about: string;
   /** Combines the values of an option that is repeated. */
   readonly collect?: (text: string, earlier: never) => unknown;
+  /** Converts each value of an option while commander reads it. @throws InvalidArgumentError */
+  readonly convert?: (text: string) => unknown;
+  /**
+   * For an option that names things, but has no `collect`: the command runs for `each` value in turn, or a second value
+   * is `refused`. Of any other option, the last value counts.
+   */
+  readonly repetition?: 'each' | 'refused';
+  /** It is a path in a pool, whose bytes need not be UTF-8. */
+  readonly inPool?: true;
   /** Converts the value, if there is one. @throws OperatingError EINVAL */
   readonly parse?: (value: never, option: string) => unknown;
   readonly default?: string | readonly [];
@@ -81,7 +90,9 @@ type Converted<K, P> = P extends { parse: (...given: never) => infer V }
   ? V
   : P extends { collect: (...given: never) => infer V }
     ? V
-    : Plain<K, P>;
+    : P extends { convert: (...given: never) => infer V }
+      ? V
+      : Plain<K, P>;
 /** `undefined` if the parameter can be without a value. */
 type Absent<K, P> = K extends `<${string}` | `[${string}...]`
   ? never
@@ -105,6 +116,10 @@ export const names = (about: string): Collected => ({
   collect: (word, earlier = []) => [...earlier, ...splitNames(word)],
 });
 
+export const forEach = (about: string) => ({ about: `${about}; may be repeated`, repetition: 'each' }) as const;
+export const onlyOne = (about: string) => ({ about, repetition: 'refused' }) as const;
+export const poolPath = (about: string) => ({ about, inPool: true }) as const;
+
 /** @throws OperatingError EINVAL */
 export function invalid(option: string, text: string, hint: string): never {
   refuse('EINVAL', `"${text}" is not a valid value for ${option}`, hint);
@@ -125,6 +140,12 @@ export function parseSeconds(text: string, option: string): number {
 export const parseUntil = (text: string): number => Math.ceil(parseEnd(text, nowSeconds() * 1000) / 1000);
 export const parseExpiry = (text: string): number | undefined =>
   /^\s*(never|none)\s*$/i.test(text) ? undefined : parseUntil(text);
+
+/** Parses the value of a variable or a field that stands for an option without a value. */
+export function parseSwitch(text: string, name: string): boolean {
+  if (/^(true|on|yes|1|enabled)$/i.test(text)) return true;
+  return /^(false|off|no|0|disabled)$/i.test(text) ? false : invalid(name, text, 'Give true or false.');
+}
 
 export function parseLast(text: string): number {
   return parseCount(text) ?? refuse('EINVAL', `"${text}" is not a valid count`, 'Give a whole number, such as 100.');

@@ -1,12 +1,14 @@
 /** Finds the pool and the place that a path names: a path on a mount, or a pool and a path from its root. */
-import { stat } from 'node:fs/promises';
+import { stat, lstat } from 'node:fs/promises';
 import { resolve, isAbsolute, join, posix } from 'node:path';
 import type { Place } from '../../admin/api/paths.js';
 import type { Client, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
-import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse, orElse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { exists } from '../../base/owned-files.js';
+import { encodeName } from '../../base/printable.js';
+import { respell } from '../../base/values/spellings.js';
 import type { Folders } from '../../pool/config/folders.js';
 import { findDefinition, readDefinition } from '../../pool/config/pool-definition.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
@@ -106,8 +108,17 @@ export function serverPath({ remote }: Context, text: string): string {
   return resolve(text);
 }
 
-async function onMount<T>(folders: Folders, path: string, work: (found: PathOnPool) => Promise<T>): Promise<T> {
-  const found = await stat(path).catch((error: unknown) => {
+/** Gives a path of this machine the spelling with which it exists. */
+export async function spelledHere(typed: string): Promise<string> {
+  const isThere = (names: readonly string[]): Promise<boolean> =>
+    lstat(encodeName(names.join('/'))).then(() => true, orElse(false));
+  const names = await respell(typed.split('/'), isThere);
+  return names.join('/');
+}
+
+async function onMount<T>(folders: Folders, typed: string, work: (found: PathOnPool) => Promise<T>): Promise<T> {
+  const path = await spelledHere(typed);
+  const found = await stat(encodeName(path)).catch((error: unknown) => {
     throw asOperatingError(error, { path });
   });
   const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);

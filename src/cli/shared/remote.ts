@@ -5,11 +5,12 @@ import { systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
 import { refuse } from '../../base/errors.js';
 import { isLoopbackHost } from '../../base/net/proxies.js';
+import { trimInvisible } from '../../base/values/text.js';
 import type { Output } from './output.js';
 
 /** @throws OperatingError EINVAL if the endpoint or the token is not valid */
 export function remotePools(output: Output, endpoint: string): (pool: string | undefined) => Client {
-  const token = process.env.OSTRAKA_TOKEN;
+  const token = trimInvisible(process.env.OSTRAKA_TOKEN ?? '');
   if (!token) refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
   const connect = (pool: string | undefined): Client => {
     // With a task, the server answers long work step by step, as the control socket does.

@@ -7,6 +7,7 @@ import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
 import type { Output } from './output.js';
+import { expandHome } from './typed-paths.js';
 
 /** The name of a file that means standard input. */
 export const STANDARD_INPUT = '-';
@@ -15,7 +16,7 @@ const FILE_BYTES_MAX = 1 * MiB;
 
 /** It accepts the AWS CLI's file:// before a path. */
 export const pathOfFile = (file: string): string | undefined =>
-  file === STANDARD_INPUT ? undefined : resolve(file.replace(/^file:\/\//, ''));
+  file === STANDARD_INPUT ? undefined : resolve(expandHome(file.replace(/^file:\/\//, '')));
 
 /**
  * Reads a file, a pipe or standard input, and stops once it has more than `bytesMax`.

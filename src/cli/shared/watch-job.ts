@@ -119,10 +119,10 @@ never slows down. With --priority low it gives way to every request.`;
 
 /** The value is in bytes per second, and 0 means no limit. */
 export const RATE = {
-  '--rate <RATE>': { about: 'limit the rate, such as 50M or 50MB/s; 0 means no limit', collect: collectRate },
+  '--rate <RATE>': { about: 'limit the rate, such as 50M or 50MB/s; 0 means no limit', convert: convertRate },
 } as const;
 
-function collectRate(text: string): number {
+function convertRate(text: string): number {
   const rate = parseRate(text);
   if (rate === undefined) {
     throw new InvalidArgumentError('A rate is a number of bytes per second, such as 50M or 50MB/s.');

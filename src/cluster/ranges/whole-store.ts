@@ -159,7 +159,7 @@ function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext):
     all: () => own.all(),
     create: (bucket) => own.create(bucket),
     delete: (bucket, keepFiles) => own.delete(bucket, keepFiles),
-    setOwner: (bucket, owner) => own.setOwner(bucket, owner),
+    setOwner: (bucket, owner, files) => own.setOwner(bucket, owner, files),
     setVersioning: (bucket, change) => own.setVersioning(bucket, change),
     // The first object with an ACL changes a setting, in whichever partition it is.
     configure: (bucket, setting, value) => {

@@ -40,6 +40,10 @@ export const backupReportSchema = v.object({
   cluster_target: about('The address of the backup of the whole cluster, if this is a part of one.', v.optional(text)),
   target: about('A directory, or an ssh:// or s3:// address. It holds no secret.', text),
   path: about('The directory that is copied, from the root of the pool.', text),
+  paths: about(
+    'If it is present, only these directories are copied, and `path` is their common one.',
+    v.optional(texts),
+  ),
   every_seconds: about('It is null for a backup that runs only on request.', v.nullable(count)),
   keep: about('Such as "hourly=24,daily=30". It is null if every point in time is kept.', v.nullable(text)),
   limit_bytes_per_second: v.nullable(count),
@@ -53,6 +57,9 @@ export const backupReportSchema = v.object({
   risks: about('The settings of the bucket that could destroy the backup.', v.optional(v.array(riskSchema))),
   verified_at: about('When the whole backup was last read back.', v.optional(v.nullable(count))),
   verify_every_seconds: about('The period in which the runs read it all, or null.', v.optional(v.nullable(count))),
+  parity_percent: about('It is null for the default.', v.optional(v.nullable(count))),
+  accounts: v.optional(flag),
+  expire_others: v.optional(flag),
 });
 export type BackupReport = Infer<typeof backupReportSchema>;
 

@@ -9,10 +9,11 @@ import { isPresent, presentFiles } from '../../engine/namespace/api/present-file
 import type { KeptState, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { pump } from './transfer/pump.js';
 import { isSshAddress } from './ssh/address.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
-import { definitionsFor } from './carried-definitions.js';
+import { definitionsFor, stateAt } from './carried-definitions.js';
 import { damageRemedy, damageText } from './damage-text.js';
 import type { Backup, Definitions } from './definitions.js';
 import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
@@ -60,7 +61,7 @@ export class BackupRun {
 
   async run(): Promise<RunResult> {
     const { site, backup, destination, work } = this;
-    const states = await site.states(backup.path);
+    const states = await site.states(backup.path, backup.included);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await destination.standing(states, own, work.force);
     let base = await this.#usable(standing.base);
@@ -171,6 +172,7 @@ export class BackupRun {
       pool: site.id,
       snapshot,
       path: stored(backup.path),
+      included: backup.included?.map(stored),
       since: base?.snapshot,
       missing: this.#missingOf(base),
     });
@@ -251,14 +253,15 @@ export class BackupRun {
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
     const { transfer } = outgoing;
-    const states = await site.states(backup.path);
+    const states = await site.states(backup.path, backup.included);
     const kept = states.find((each) => each.snapshot.id === snapshot.id);
-    let isFolder = kept !== undefined;
-    if (isPresent(snapshot)) {
-      const row = await rowAt(site.pool.namespace.metadataStore, stored(backup.path));
-      isFolder = isDirectory(row?.mode ?? 0);
+    for (const path of chosenPaths(backup)) {
+      const row = await rowAt(stateAt(site, snapshot), stored(path));
+      if (!isDirectory(row?.mode ?? 0)) refuse('ENOTDIR', `${shown(path)} is not a directory any more`);
     }
-    if (!isFolder) refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
+    if (kept === undefined && !isPresent(snapshot)) {
+      refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
+    }
 
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;

@@ -3,11 +3,13 @@
  * the daemon can end it. One piece of work at a time has a backup to itself: a run, a check, or a change of its
  * definition.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse, orElse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import type { Task, TaskStatus } from '../../base/tasks/task.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { SUSPECTS_MAX } from './limits.js';
 import { cancelled } from './transfer/pump.js';
 import type { RepositoryHeader } from './repository/api.js';
@@ -44,6 +46,7 @@ export type Settings = Pick<
   | 'target'
   | 'whole'
   | 'path'
+  | 'included'
   | 'everySeconds'
   | 'keep'
   | 'limit'
@@ -316,40 +319,64 @@ export class BackupService implements CopiesReporter {
     replaces: boolean,
     work: AbortableWork,
   ): Promise<BackupReport> {
-    const { name, target, path } = settings;
+    const { name, target } = settings;
     checkBackupName(name);
     return this.#adding.enqueue(async () => {
       const all = await this.definitions.all();
       const others = all.filter((each) => each.name !== name);
       if (others.length < all.length && !replaces) {
-        refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
+        refuse('EEXIST', `the backup "${name}" exists`, 'Change it with "ostraka backup set", or give --replace.');
       }
       if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
 
-      const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
-      if (rival !== undefined) {
-        refuse(
-          'EEXIST',
-          `the backup "${rival.name}" already uses this address`,
-          'Give each backup a directory or a prefix of its own.',
-        );
-      }
-
+      await this.#refuseRival(settings);
       await this.#create(settings, header, work);
       await this.withDestination(target, undefined, work, (opened) => opened.points());
       return this.#exclusively(name, work, true, async () => {
         const current = await this.definitions.all();
         const old = current.find((each) => each.name === name);
-        const isSame = old?.path.join('/') === path.join('/') && isSameDestination(old.target, target);
-        const history = isSame
-          ? old
-          : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
-        const backup = { ...history, ...settings };
-        await this.definitions.put(backup);
-        this.#retries.delete(name);
-        return backupReport(backup, this.site.clock.now().seconds, null);
+        return this.#store(old, settings);
       });
     });
+  }
+
+  /** Changes the settings of a backup. Only a changed destination must answer. */
+  edit(name: string, work: AbortableWork, change: (old: Backup) => Promise<Settings>): Promise<BackupReport> {
+    return this.#adding.enqueue(() =>
+      this.change(name, work, async (old) => {
+        const settings = await change(old);
+        if (settings.target !== old.target) {
+          await this.#refuseRival(settings);
+          await this.withDestination(settings.target, undefined, work, (opened) => opened.points());
+        }
+        return this.#store(old, settings);
+      }),
+    );
+  }
+
+  async #refuseRival({ name, target }: Settings): Promise<void> {
+    const all = await this.definitions.all();
+    const rival = all.find((each) => each.name !== name && destinationsOverlap(each.target.address, target.address));
+    if (rival !== undefined) {
+      refuse(
+        'EEXIST',
+        `the backup "${rival.name}" already uses this address`,
+        'Give each backup a directory or a prefix of its own.',
+      );
+    }
+  }
+
+  async #store(old: Backup | undefined, settings: Settings): Promise<BackupReport> {
+    const { name, target } = settings;
+    const isSame =
+      old !== undefined &&
+      isDeepStrictEqual(chosenPaths(old), chosenPaths(settings)) &&
+      isSameDestination(old.target, target);
+    const history = isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
+    const backup = { ...history, ...settings };
+    await this.definitions.put(backup);
+    this.#retries.delete(name);
+    return backupReport(backup, this.site.clock.now().seconds, null);
   }
 
   /** Creates a repository with `header`. The further partitions of a cluster make theirs like that of partition 0. */

@@ -21,6 +21,7 @@ import { TARGETS_MAX } from '../../engine/objects/outbox/limits.js';
 import { barriersAbove, readSettings } from '../../engine/history/mirrors/tree-settings.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
+import { type Included, isIncluded } from '../../engine/namespace/api/included-paths.js';
 import type { Backup } from './definitions.js';
 import { type Site, stored } from './site.js';
 import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './part-record.js';
@@ -101,10 +102,19 @@ export async function exportDefinitions(
   path: readonly string[],
   withSecrets: boolean,
   owned?: Owned,
+  included?: Included,
 ): Promise<string> {
   const { metadataStore, objects, outbox } = site.pool.namespace;
   const state = stateAt(site, snapshot);
-  const settings = await readSettings(state, stored(path), metadataStore.classes, site.clock);
+  const all = await readSettings(state, stored(path), metadataStore.classes, site.clock);
+  const names = included?.map(stored);
+  const isCopied = (text: string): boolean => isIncluded(names, text.split('/').slice(1));
+  const settings = {
+    ...all,
+    quotas: all.quotas.filter(([directory]) => isCopied(directory)),
+    rules: all.rules.filter((rule) => isCopied(rule.path)),
+  };
+  const isWholePool = path.length === 0 && included === undefined;
   const named = new Set(settings.rules.flatMap(({ notification }) => notification.map(({ target }) => target)));
   const carried: Carried = {
     version: 1,
@@ -126,7 +136,7 @@ export async function exportDefinitions(
       .map(({ name, k, m, compressionLevel, group }) => ({ name, k, m, compressionLevel, group })),
     targets: outbox
       .targets()
-      .filter(({ name, kind }) => kind !== 's3' && (path.length === 0 || named.has(name)))
+      .filter(({ name, kind }) => kind !== 's3' && (isWholePool || named.has(name)))
       .map(({ name, address, buckets, backlogMax, access }) => ({ name, address, buckets, backlogMax, access })),
     cluster: site.cluster && (await partRecordOf(site, site.cluster, state, owned ?? watchOwnership(site)())),
   };
@@ -139,14 +149,14 @@ export async function exportDefinitions(
  */
 export async function definitionsFor(
   site: Site,
-  { path, accounts, target, snapshots }: Backup,
+  { path, included, accounts, target, snapshots }: Backup,
   snapshot: Snapshot,
   notes: Set<string>,
 ): Promise<Buffer | undefined> {
   try {
     const withSecrets = accounts || target.key?.master !== undefined;
     const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
-    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned);
+    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, included);
     return Buffer.from(json);
   } catch (thrown) {
     notes.add(leftOut(thrown));

@@ -4,6 +4,7 @@ import type { StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import {
   BACKUP_PREFIX,
@@ -51,6 +52,8 @@ const backupSchema = v.looseObject({
   /** The address of the backup of a whole cluster, below which the target lies. */
   whole: v.optional(text),
   path: texts,
+  /** Only these directories below `path` are copied. */
+  included: v.optional(v.array(texts)),
   everySeconds: v.optional(integer(1)),
   keep: v.optional(keepSchema),
   limit: v.optional(integer(1)),
@@ -127,9 +130,11 @@ export function noSuchBackup(name: string): never {
 /** Returns what the move of a bucket must know of each backup. @throws DecodeError */
 export async function backupScopes(index: Pick<IndexStore, 'scan'>): Promise<BackupScope[]> {
   const rows = await index.scan(backupRange(BACKUPS_MAX));
-  return rows.map(({ key, value }) => {
-    const { name, path, everySeconds, target } = parse(nameInKey(key), value);
-    return { name, path, isScheduled: everySeconds !== undefined, hasReplica: isSshAddress(target.address) };
+  return rows.flatMap(({ key, value }) => {
+    const backup = parse(nameInKey(key), value);
+    const isScheduled = backup.everySeconds !== undefined;
+    const hasReplica = isSshAddress(backup.target.address);
+    return chosenPaths(backup).map((path) => ({ name: backup.name, path, isScheduled, hasReplica }));
   });
 }
 

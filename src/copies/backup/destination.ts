@@ -1,6 +1,7 @@
 /** The interface of the place that a backup goes to, which is another machine's pool or a repository. */
 import type { Buffer } from 'node:buffer';
 import type { Random } from '../../base/async/clock.js';
+import type { Included } from '../../engine/namespace/api/included-paths.js';
 import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../engine/namespace/api/missing-files.js';
 import type { Incoming, KeptState, Outgoing, ReadRange } from '../../engine/namespace/api/mirrors.js';
@@ -101,7 +102,7 @@ export interface Destination {
   /** Follows a transfer, also one that has found the destination full. */
   expire(delivery: Delivery, standing: Pick<Backup, 'goodState' | 'damage'>): Promise<Delivered>;
   /** @param path lies within the point's tree */
-  download(point: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download>;
+  download(point: PointReport, path: readonly string[], withAccounts: boolean, included?: Included): Promise<Download>;
   /** Returns undefined unless the point has the file, and can read all of the range. */
   readFile(point: PointReport, file: MissingFile): Promise<FileRange | undefined>;
   check(how: CheckRequest): Promise<Verdict>;

@@ -9,11 +9,11 @@ import { otherSpans, overlaps } from '../../base/data/bucket-layout.js';
 import { isUuid } from '../../base/data/ids.js';
 import { asOperatingError, isErrno, refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
+import { nameFromStored } from '../../base/printable.js';
 import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
 import type { Outgoing } from '../../engine/namespace/api/mirrors.js';
 import type { MissingFiles } from '../../engine/namespace/api/missing-files.js';
 import { type Change, isContent, type Position, Resumption } from '../../engine/namespace/api/tree-changes.js';
-import { toText } from '../../engine/objects/keys.js';
 import type { Carried } from './carried-definitions.js';
 import type { Download } from './destination.js';
 import { shown } from './site.js';
@@ -71,7 +71,9 @@ class Plan {
   async kindAt({ partition, point }: Source, path: Path): Promise<'directory' | 'file' | undefined> {
     const failure = async (names: Path): Promise<string | undefined> => {
       try {
-        await withPart(this.open, partition, (destination) => destination.download(point, names.map(toText), false));
+        await withPart(this.open, partition, (destination) =>
+          destination.download(point, names.map(nameFromStored), false),
+        );
         return undefined;
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'ENOTDIR')) throw thrown;
@@ -234,7 +236,7 @@ class JoinedOutgoing implements Outgoing {
     for (const piece of fetches) {
       const destination = await this.open(piece.source.partition);
       try {
-        const { outgoing } = await destination.download(piece.source.point, piece.path.map(toText), false);
+        const { outgoing } = await destination.download(piece.source.point, piece.path.map(nameFromStored), false);
         // A share must not refer to a file that is left out.
         const keepsAll =
           piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
@@ -274,9 +276,13 @@ export async function joinedDownload(
   const fetches = await plan.fetches(path);
   const head =
     fetches[0] ??
-    refuse('ENOENT', `this point in time has no ${shown(path.map(toText))}`, 'Give a path from the top of the backup.');
+    refuse(
+      'ENOENT',
+      `this point in time has no ${shown(path.map(nameFromStored))}`,
+      'Give a path from the top of the backup.',
+    );
   const { outgoing, barriers } = await withPart(open, head.source.partition, (destination) =>
-    destination.download(head.source.point, head.path.map(toText), false),
+    destination.download(head.source.point, head.path.map(nameFromStored), false),
   );
   const { accounts, damaged, source } = await withPart(open, 0, async (destination) => {
     const download = await destination.download(
@@ -300,7 +306,7 @@ export async function joinedDownload(
   const id = checksum(Buffer.from(identity)).toString('hex');
   assert(isUuid(id), 'a digest is hexadecimal');
 
-  const transfer = { source, path: shown(path.map(toText)), target: { ...outgoing.transfer.target, id } };
+  const transfer = { source, path: shown(path.map(nameFromStored)), target: { ...outgoing.transfer.target, id } };
   return {
     outgoing: new JoinedOutgoing(transfer, open, plan, fetches, notes),
     accounts: async () => accounts,

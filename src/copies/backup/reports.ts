@@ -1,4 +1,5 @@
 /** Describes backups and mirrors for the status. No secret of a definition gets into a report. */
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { Mirror } from '../../engine/namespace/api/mirrors.js';
 import { toText } from '../../engine/objects/keys.js';
 import type { BackupReport, MirrorReport, TransferProgress } from './backup-report.js';
@@ -15,6 +16,7 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     target: backup.target.address,
     ...(backup.whole !== undefined && { cluster_target: backup.whole }),
     path: `/${backup.path.join('/')}`,
+    ...(backup.included !== undefined && { paths: chosenPaths(backup).map((path) => `/${path.join('/')}`) }),
     every_seconds: everySeconds,
     keep: keep === undefined ? null : formatKeep(keep),
     limit_bytes_per_second: backup.limit ?? null,
@@ -27,6 +29,9 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     risks: backup.risks ?? [],
     verified_at: backup.verifiedSeconds ?? null,
     verify_every_seconds: (backup.verifySeconds ?? VERIFY_SECONDS) || null,
+    parity_percent: backup.parityPercent ?? null,
+    accounts: backup.accounts,
+    expire_others: backup.expiresOthers,
   };
 }
 

@@ -1,6 +1,7 @@
 /** A prefix in an S3 store as the destination of a backup. */
 import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import type { Included } from '../../engine/namespace/api/included-paths.js';
 import type { FileRange, MissingFile } from '../../engine/namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../engine/namespace/api/mirrors.js';
 import { throttleTo } from './transfer/pump.js';
@@ -117,7 +118,12 @@ export class RepositoryDestination implements Destination {
     return { expired, notes };
   }
 
-  async download({ point }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
+  async download(
+    { point }: PointReport,
+    path: readonly string[],
+    withAccounts: boolean,
+    included?: Included,
+  ): Promise<Download> {
     const points = await this.repository.points();
     const found =
       points.find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
@@ -132,7 +138,7 @@ export class RepositoryDestination implements Destination {
     const definitions = await this.repository.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
     const barriers = await this.repository.barriers(found, stored(path));
     return {
-      outgoing: await this.repository.outgoing(found, stored(path)),
+      outgoing: await this.repository.outgoing(found, stored(path), included?.map(stored)),
       accounts: async () => accounts,
       definitions,
       damaged,

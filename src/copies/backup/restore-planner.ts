@@ -16,6 +16,7 @@ import {
 } from '../../engine/namespace/api/restore-plan.js';
 import { barriersAbove, directoriesOn, settingsWithin } from '../../engine/history/mirrors/tree-settings.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import type { Included } from '../../engine/namespace/api/included-paths.js';
 import { accessText, admitsEveryone, admitsOnly } from '../../engine/namespace/tree/private-paths.js';
 import { ownUsers } from './transfer/accounts.js';
 import { type Carried, parseDefinitions, stateAt } from './carried-definitions.js';
@@ -32,6 +33,7 @@ export interface PlanOptions {
   readonly into: readonly string[];
   /** A directory or a file within the point's tree. */
   readonly path: readonly string[];
+  readonly included?: Included;
   readonly accounts: boolean;
   /** Everything comes back as it was, wherever it goes. */
   readonly exact: boolean;
@@ -51,14 +53,15 @@ export class RestorePlanner {
     private readonly download: Download,
     private readonly options: PlanOptions,
   ) {
-    const { into, path, exact } = options;
+    const { into, path, included, exact } = options;
     this.#carried = parseDefinitions(download.definitions?.toString());
     this.#origin =
       this.#carried === undefined
         ? download.outgoing.transfer.path.split('/').filter((name) => name !== '')
         : [...this.#carried.path, ...path];
     this.#isInPlace = shown(into) === shown(this.#origin);
-    this.isCopy = !exact && (path.length > 0 || (into.length > 0 && !this.#isInPlace));
+    const isPart = path.length > 0 || included !== undefined;
+    this.isCopy = !exact && (isPart || (into.length > 0 && !this.#isInPlace));
   }
 
   /** A refusal does not wait for the data. */

@@ -3,6 +3,9 @@
  * repeated.
  */
 import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
+import { respell } from '../../base/values/spellings.js';
+import { choosePaths, chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
 import { pump } from './transfer/pump.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
@@ -25,15 +28,30 @@ async function refuseMirror(site: Site, into: readonly string[]): Promise<void> 
   }
 }
 
+/** Gives the paths the spellings that they have in the point. */
+async function respelled(
+  options: RestoreOptions,
+  open: (path: readonly string[]) => Promise<Download>,
+): Promise<RestoreOptions> {
+  const exists = async (path: readonly string[]): Promise<boolean> => {
+    const download = await open(path).catch(ignoreCodes('ENOENT', 'ENOTDIR'));
+    return download !== undefined;
+  };
+  const paths: string[][] = [];
+  for (const path of chosenPaths(options)) paths.push(await respell(path, exists));
+  return { ...options, ...choosePaths(paths) };
+}
+
 export async function restore(
   site: Site,
   destination: Destination,
-  options: RestoreOptions,
+  typed: RestoreOptions,
   work: Work,
 ): Promise<ReceiveResult> {
-  await refuseMirror(site, options.into);
-  const point = await choosePoint(destination, options);
-  const download = await destination.download(point, options.path, options.accounts);
+  await refuseMirror(site, typed.into);
+  const point = await choosePoint(destination, typed);
+  const options = await respelled(typed, (path) => destination.download(point, path, false));
+  const download = await destination.download(point, options.path, options.accounts, options.included);
   const result = await receive(site, download, point.at, options, work);
   const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
   const notes = cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path]));
@@ -48,11 +66,19 @@ export async function restoreCluster(
   site: Site,
   open: OpenPart,
   own: number,
-  options: RestoreOptions,
+  typed: RestoreOptions,
   work: Work,
 ): Promise<ReceiveResult> {
-  await refuseMirror(site, options.into);
-  const parts = await chooseParts(open, own, options);
+  await refuseMirror(site, typed.into);
+  if (typed.included !== undefined) {
+    refuse(
+      'ENOTSUP',
+      'the backup of a whole cluster restores one --path at a time',
+      'Restore each into a directory of its own.',
+    );
+  }
+  const parts = await chooseParts(open, own, typed);
+  const options = await respelled(typed, (path) => joinedDownload(open, parts, stored(path), false, []));
   const notes = [...parts.notes];
   const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
   const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));

@@ -14,6 +14,7 @@ import type { KeptState, Outgoing, PoolOutgoing } from '../../engine/namespace/a
 import { isSamePosition, START } from '../../engine/namespace/api/tree-changes.js';
 import { SNAPSHOTS_MAX } from '../../engine/namespace/limits.js';
 import { barriersAbove } from '../../engine/history/mirrors/tree-settings.js';
+import type { PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { BytePipe } from './transfer/byte-pipe.js';
 import { readChanges } from './transfer/pump.js';
 import { Channel, connectionLost, unexpected } from './ssh/channel.js';
@@ -77,7 +78,7 @@ export class ServedSession {
         const request = await this.#next();
         if (request === undefined) break;
         if (Buffer.isBuffer(request)) unexpected();
-        if (request.kind !== 'read' && request.kind !== 'check') count++;
+        if (!['read', 'check', 'open'].includes(request.kind)) count++;
         if (count > REQUESTS_MAX) unexpected();
 
         failure = await this.#handle(request).catch((thrown: unknown) => {
@@ -120,13 +121,13 @@ export class ServedSession {
     if (request.kind === 'receive') return this.#answer(await this.#receive(path, request));
     if (request.kind === 'check') return this.#answer(await this.#check(path, request));
     if (request.kind === 'read') {
-      const outgoing = await this.#outgoing(path, request.state, []);
+      const outgoing = await this.#outgoing(path, request.state, { path: [] });
       const found = await outgoing.readFile(request.file);
       return this.#answer({ found: found && { ...found, data: found.data.toString('base64') } });
     }
     if (request.kind === 'open') {
       if (request.accounts) this.#refuseIfConfined("read this pool's accounts");
-      const outgoing = await this.#outgoing(path, request.state, request.path);
+      const outgoing = await this.#outgoing(path, request.state, request);
       this.#opened = { outgoing, accounts: request.accounts ? await this.site.exportAccounts() : undefined };
       return this.#answer({ transfer: outgoing.transfer, ...(await this.#surroundings(path, request)) });
     }
@@ -341,13 +342,13 @@ export class ServedSession {
       definitions = await read(site, snapshot, path, request.accounts).catch(ignoreFailure);
     }
     const barriers = await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length);
-    return { definitions, barriers };
+    return { definitions, barriers, isLimited: request.included !== undefined };
   }
 
   async #outgoing(
     path: readonly string[],
     id: Uuid,
-    within: readonly string[],
+    within: PathChoice,
     base?: protocol.CheckedState,
   ): Promise<PoolOutgoing> {
     const { site } = this;
@@ -356,7 +357,8 @@ export class ServedSession {
     return site.mirrors.outgoing({
       pool: site.id,
       snapshot,
-      path: stored([...path, ...within]),
+      path: stored([...path, ...within.path]),
+      included: within.included?.map(stored),
       since,
       missing: base?.missing,
     });
@@ -364,8 +366,8 @@ export class ServedSession {
 
   async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
     // The directory may have been replaced between the two states.
-    const increment = await this.#outgoing(path, state, [], since).catch(ignoreFailure);
-    const outgoing: Outgoing = increment ?? (await this.#outgoing(path, state, []));
+    const increment = await this.#outgoing(path, state, { path: [] }, since).catch(ignoreFailure);
+    const outgoing: Outgoing = increment ?? (await this.#outgoing(path, state, { path: [] }));
     const problems: string[] = [];
     let { missing } = outgoing;
     let readBytes = 0;

@@ -5,9 +5,10 @@ import { Mutex } from '../../base/async/mutex.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { storedName } from '../../base/printable.js';
+import { type Included, includedState } from '../../engine/namespace/api/included-paths.js';
 import type { KeptState, MirrorStore } from '../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import { toBytes } from '../../engine/objects/keys.js';
 import type { Pool } from '../../pool/pool.js';
 import type { Meter } from './meter.js';
 
@@ -43,7 +44,7 @@ export interface Work {
 }
 
 /** Paths in this folder are names as text. This gives them the namespace's form. */
-export const stored = (path: readonly string[]): string[] => path.map(toBytes);
+export const stored = (path: readonly string[]): string[] => path.map(storedName);
 export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
 
 export class Site implements SiteOptions {
@@ -72,8 +73,11 @@ export class Site implements SiteOptions {
     return this.pool.namespace.mirrors;
   }
 
-  states(path: readonly string[]): Promise<KeptState[]> {
-    return this.mirrors.states(this.id, stored(path));
+  async states(path: readonly string[], included?: Included): Promise<KeptState[]> {
+    const states = await this.mirrors.states(this.id, stored(path));
+    if (included === undefined) return states;
+    const names = included.map(stored);
+    return states.map(({ snapshot, state }) => ({ snapshot, state: includedState(state, names), isReceived: false }));
   }
 
   async exportAccounts(): Promise<Buffer> {

@@ -7,6 +7,7 @@ import { refuse } from '../../base/errors.js';
 import type { FileRange, MissingFile } from '../../engine/namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../engine/namespace/api/mirrors.js';
 import { isUuid } from '../../base/data/ids.js';
+import type { Included } from '../../engine/namespace/api/included-paths.js';
 import { startSsh } from './ssh/ssh-program.js';
 import { throttleTo } from './transfer/pump.js';
 import { parseSshAddress, type SshAddress } from './ssh/address.js';
@@ -98,10 +99,15 @@ export class SshDestination implements Destination {
     return { expired: 0, notes: [] };
   }
 
-  async download({ state }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
+  async download(
+    { state }: PointReport,
+    path: readonly string[],
+    withAccounts: boolean,
+    included?: Included,
+  ): Promise<Download> {
     if (!this.#hasListed) await this.points();
     if (!isUuid(state)) refuse('EINVAL', 'no such point');
-    const outgoing = await this.#session.outgoing(state, path, withAccounts);
+    const outgoing = await this.#session.outgoing(state, path, withAccounts, included);
     const definitions = outgoing.definitions === undefined ? undefined : Buffer.from(outgoing.definitions);
     return { outgoing, accounts: async () => outgoing.accounts, definitions, barriers: outgoing.barriers };
   }

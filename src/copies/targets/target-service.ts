@@ -91,7 +91,7 @@ export class TargetService {
         row.backlogMax === settings.backlogMax &&
         row.buckets.join() === settings.buckets.join();
       if (old !== undefined && !replaces && !isSame(old)) {
-        refuse('EEXIST', `the target "${name}" exists`, 'To change it, give all its options with --replace.');
+        refuse('EEXIST', `the target "${name}" exists`, 'Change it with "ostraka target set", or give --replace.');
       }
       if (old !== undefined && (old.kind === 's3') !== (access.kind === 's3')) {
         refuse('EINVAL', 'a target for replication and one for notifications cannot replace each other');
@@ -110,6 +110,13 @@ export class TargetService {
       };
     };
     await this.#whilePaused(name, () => this.#queues.define(name, define));
+  }
+
+  /** Returns a target's row, and a function that opens its secrets. That one throws ENOKEY if they are lost. */
+  definitionOf(name: string): { readonly row: TargetRow; readonly access: () => Access } | undefined {
+    const { namespace, secrets } = this.#options.pool;
+    const row = namespace.outbox.targets().find((each) => each.name === name);
+    return row && { row, access: () => parseAccess(secrets.open(row.access)) };
   }
 
   /** Removes a target and its backlog. The rules that name it stay, and have no effect. */

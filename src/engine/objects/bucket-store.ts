@@ -276,11 +276,11 @@ export class BucketStore implements Buckets {
     return this.#shared(bucket, () => this.prepared(bucket, changed(), commit), starts);
   }
 
-  setOwner(bucket: Bucket, owner: string): Promise<Bucket> {
+  setOwner(bucket: Bucket, owner: string, files?: Bucket['files']): Promise<Bucket> {
     const { changes } = this.#options;
     return this.change(bucket, async (change) => {
       await checkNotDeleted(change, owner);
-      return this.putIn(change, { ...changes.checkBucket(bucket), owner });
+      return this.putIn(change, { ...changes.checkBucket(bucket), owner, ...(files && { files }) });
     });
   }
 

@@ -1,5 +1,6 @@
 /** Lists the points in time of one backup, and restores one. */
 import { useState } from 'preact/hooks';
+import { copiedText } from '../../admin/monitoring/api/copies-text.js';
 import { allItems } from '../../admin/paging.js';
 import type { PointReport } from '../../copies/backup/results.js';
 import { control } from '../api/client.js';
@@ -109,7 +110,7 @@ export function PointsPage({ name }: { readonly name: string }) {
     <Page
       title={`Backup "${name}"`}
       back={{ label: 'Backups', href: href(['backups']) }}
-      description={backup && <span class="break">{`It copies ${backup.path} to ${backup.target}.`}</span>}
+      description={backup && <span class="break">{`It copies ${copiedText(backup)} to ${backup.target}.`}</span>}
     >
       <TransferList />
       <Card title="Points in time" flush>

@@ -1,8 +1,10 @@
 /** Tests under a real systemd that `ostraka systemd install --enable` promises only what is true, now and at boot. */
+import { readFile } from 'node:fs/promises';
 import t from 'tap';
 import { unitsOf } from '../../../src/cli/commands/mounting/service-units.js';
 import { Container, cannotBoot } from '../../support/container.js';
 import { mainProgram, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
 t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, async (t) => {
   const container = await Container.create(t);
@@ -83,7 +85,10 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   });
 
   await t.test('the other binding is not expected to admit other users', async (t) => {
-    await sh('ostraka systemd uninstall p');
+    const libraries = await run('/sbin/ldconfig', ['-p']);
+    const [, libfuse = ''] = /libfuse\.so\.2 .*=> (.*)/.exec(libraries.stdout) ?? [];
+    await container.write('/root/libfuse', await readFile(libfuse, 'base64'));
+    await sh('base64 -d libfuse >/usr/lib/libfuse.so.2; ostraka systemd uninstall p');
     const said = await sh('ostraka systemd install p /srv/new --credential two.cred -o binding=fuse-native --enable');
     t.match(said, 'now and at every boot.');
     await sh('systemctl stop ostraka@p; ostraka systemd install p /srv/new -o binding=channel --enable');

@@ -20,7 +20,7 @@ export const WEBHOOK_FORMATS = ['json', 'ntfy', 'slack'] as const;
 
 export const SMTP_SECURITIES = ['tls', 'starttls', 'none'] as const;
 
-const smtpSchema = v.object({
+export const smtpSchema = v.object({
   host: s3SettingsSchema.entries.host,
   port: integer(1, 65_535),
   security: about('`starttls` fails if the server does not offer it.', v.picklist(SMTP_SECURITIES)),
@@ -177,7 +177,7 @@ export function changeReceivers<T>(folders: Folders, pool: string, edit: (list: 
   });
 }
 
-const isSame = (a: Target, b: Target): boolean =>
+export const isSame = (a: Target, b: Target): boolean =>
   a.type === b.type && a.target === b.target && shownTarget(a) === shownTarget(b);
 
 /** Takes over the list of another machine. The receivers that this one has besides get new ids. */
@@ -196,7 +196,7 @@ export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
     const same = list.receivers.find((each) => isSame(each, wanted));
     if (same !== undefined) {
       throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, {
-        hint: 'To change it, remove it first.',
+        hint: '"ostraka alert set" changes it.',
       });
     }
     if (list.receivers.length >= RECEIVERS_MAX) {
@@ -209,7 +209,7 @@ export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
   };
 }
 
-function findReceiver(receivers: readonly Receiver[], id: number): Receiver {
+export function findReceiver(receivers: readonly Receiver[], id: number): Receiver {
   const found = receivers.find((receiver) => receiver.id === id);
   if (found !== undefined) return found;
   throw new OperatingError('ENOENT', `there is no receiver ${id}`, {

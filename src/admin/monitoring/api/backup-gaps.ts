@@ -1,4 +1,5 @@
 /** Finds the partitions that the backups of a cluster leave out. */
+import { copiedText } from './copies-text.js';
 import type { StatusReport } from './status-report.js';
 
 type Backups = StatusReport['backups'];
@@ -8,7 +9,7 @@ type Backups = StatusReport['backups'];
  * gap.
  */
 export function backupGaps(cluster: string, all: readonly Backups[]): (string | undefined)[] {
-  const complete = all.flatMap((backups) => backups ?? []).filter(({ path }) => path === '/');
+  const complete = all.flatMap((backups) => backups ?? []).filter((backup) => copiedText(backup) === '/');
   return all.map((own) => {
     if (!own || complete.length === 0) return undefined;
     const left = complete.find(
@@ -17,7 +18,7 @@ export function backupGaps(cluster: string, all: readonly Backups[]): (string | 
     if (left !== undefined) {
       return `This partition has no backup at ${left.cluster_target}, so a restore from there lacks its changes. Repeat "ostraka backup add ${cluster} ${left.name}" with --all --replace.`;
     }
-    if (own.some(({ path }) => path === '/')) return undefined;
+    if (own.some((backup) => copiedText(backup) === '/')) return undefined;
     return `This partition has no backup, although others have one. "ostraka backup add ${cluster} NAME --all" covers all.`;
   });
 }

@@ -69,3 +69,6 @@ export function transferText({ transfer }: MirrorReport): string | undefined {
   if (transfer === 'applying') return 'applying received changes';
   return 'a transfer is running or can be resumed';
 }
+
+/** Returns the directories that a backup copies. It is "/" only for the whole pool. */
+export const copiedText = ({ path, paths }: Pick<BackupReport, 'path' | 'paths'>): string => paths?.join(', ') ?? path;

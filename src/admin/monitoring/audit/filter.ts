@@ -6,21 +6,29 @@ import { LINES_DROPPED, type AuditLine } from './line.js';
 
 export type FoundLine = Readonly<Partial<Record<keyof AuditLine, unknown>>> & { readonly time: string };
 
+/** One value, or several of which one must match. */
+export type AnyOf<T> = T | T[] | undefined;
+
+function allows<T>(wanted: AnyOf<T>, test: (value: T) => boolean): boolean {
+  if (wanted === undefined) return true;
+  return Array.isArray(wanted) ? wanted.some(test) : test(wanted);
+}
+
 /** A line must meet every condition that is given. */
 export interface AuditFilter {
   /** The range includes its start, and excludes its end. */
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
   /** The user that acted, or that an administrative action concerned. */
-  readonly user?: string | undefined;
-  readonly accessKey?: string | undefined;
+  readonly user?: AnyOf<string>;
+  readonly accessKey?: AnyOf<string>;
   /** These two also match the source of a copy, and the keys of a DeleteObjects. */
-  readonly bucket?: string | undefined;
-  readonly prefix?: string | undefined;
+  readonly bucket?: AnyOf<string>;
+  readonly prefix?: AnyOf<string>;
   /** In any case of letters. */
-  readonly operation?: string | undefined;
-  readonly address?: ((address: string) => boolean) | undefined;
-  readonly requestId?: string | undefined;
+  readonly operation?: AnyOf<string>;
+  readonly address?: AnyOf<(address: string) => boolean>;
+  readonly requestId?: AnyOf<string>;
   readonly denied?: boolean | undefined;
   /** Every result but success, which includes denials. */
   readonly failed?: boolean | undefined;
@@ -41,14 +49,14 @@ const equalsInAnyCase = (value: unknown, text: string): boolean =>
 export function matches(filter: AuditFilter, line: FoundLine): boolean {
   const { user, accessKey, operation, address, requestId } = filter;
   const details = fieldsOf(line.details);
-  if (user !== undefined && ![line.user, line.sudo_user, details.user, details.users].flat().includes(user)) {
+  if (!allows(user, (name) => [line.user, line.sudo_user, details.user, details.users].flat().includes(name))) {
     return false;
   }
   const keys = [line.access_key, line.claimed_key, line.session_key, details.access_key, details.old_key];
-  if (accessKey !== undefined && !keys.includes(accessKey)) return false;
-  if (operation !== undefined && !equalsInAnyCase(line.operation, operation)) return false;
-  if (requestId !== undefined && !equalsInAnyCase(line.request_id, requestId)) return false;
-  if (address !== undefined && !(typeof line.address === 'string' && address(line.address))) return false;
+  if (!allows(accessKey, (id) => keys.includes(id))) return false;
+  if (!allows(operation, (name) => equalsInAnyCase(line.operation, name))) return false;
+  if (!allows(requestId, (id) => equalsInAnyCase(line.request_id, id))) return false;
+  if (!allows(address, (has) => typeof line.address === 'string' && has(line.address))) return false;
   if (filter.denied === true && !wasDenied(line)) return false;
   if (filter.failed === true && !hasFailed(line)) return false;
   return (filter.bucket === undefined && filter.prefix === undefined) || touches(filter, line);
@@ -66,8 +74,8 @@ function hasFailed(line: FoundLine): boolean {
 
 function touches({ bucket, prefix }: AuditFilter, line: FoundLine): boolean {
   const fits = (inBucket: unknown, key: unknown): boolean =>
-    (bucket === undefined || inBucket === bucket) &&
-    (prefix === undefined || (typeof key === 'string' && key.startsWith(prefix)));
+    allows(bucket, (name) => inBucket === name) &&
+    allows(prefix, (start) => typeof key === 'string' && key.startsWith(start));
   const details = fieldsOf(line.details);
   const [, sourceBucket, sourceKey] =
     (typeof line.source === 'string' ? /^([^/]*)\/([^]*)$/.exec(line.source) : null) ?? [];

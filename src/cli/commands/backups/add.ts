@@ -1,65 +1,30 @@
 /** `ostraka backup add`: defines a backup, and creates its repository. */
+import { copiedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
 import { refuse } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
-import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
-import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { checkBackupName } from '../../../copies/backup/definitions.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
 import { parseKeep } from '../../../copies/backup/retention.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
-import { invalid, parseSeconds } from '../../shared/parameters.js';
-import { lastMountpoint } from '../../shared/path-on-pool.js';
-import { existingPath, KEY_FILE, LIMIT, ownCredentials, refuseKey, unlock } from './places.js';
+import { repeated } from '../../shared/parameters.js';
+import { BACKUP_OPTIONS } from './options.js';
+import {
+  KEY_FILE,
+  LIMIT,
+  ownCredentials,
+  refuseKey,
+  unlock,
+  existingPaths,
+  pathFields,
+  refuseMountpoint,
+} from './places.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey, warnOfService } from './warnings.js';
-
-const INTERVALS: Readonly<Record<string, string>> = {
-  hour: '1h',
-  hourly: '1h',
-  day: '1d',
-  daily: '1d',
-  week: '1w',
-  weekly: '1w',
-};
-
-function parseEvery(text: string, option: string): number | undefined {
-  const word = text.trim().toLowerCase();
-  if (/^(never|off|none)$/.test(word)) return undefined;
-  const named = Object.hasOwn(INTERVALS, word) ? INTERVALS[word] : undefined;
-  const seconds = parseSeconds(named ?? text, option);
-  if (seconds === 0) invalid(option, text, 'Give a duration such as 15m, 1h or 1d.');
-  return seconds;
-}
-
-function parseParity(text: string, option: string): number {
-  if (/^\s*(off|none)\s*$/i.test(text)) return 0;
-  const percent = Number(/^\s*(\d+)\s*%?\s*$/.exec(text)?.[1]);
-  return percent <= 50 ? percent : invalid(option, text, 'Give a whole number from 0 to 50, or off.');
-}
-
-const parseVerifyEvery = (text: string, option: string): number =>
-  text.trim() === '0' ? 0 : (parseEvery(text, option) ?? 0);
-
-/** The daemon knows only a present mount. A later one would hide the backup. */
-async function refuseMountpoint(session: Session, address: string): Promise<void> {
-  if (session.remote || !isDirectoryAddress(address)) return;
-  const mountpoint = await lastMountpoint(session);
-  if (!mountpoint) return;
-  const physical = await pathResolver();
-  const { path } = await physical(address);
-  if (liesIn(path, mountpoint)) {
-    refuse(
-      'EINVAL',
-      `the directory of the backup is inside the pool's mount point ${mountpoint}`,
-      'Choose a directory on another disk.',
-    );
-  }
-}
 
 async function readNewBackupKey(session: Session, file: string | undefined): Promise<Secret> {
   if (!isTyped(session, file)) return readNewKeyFile(session, file);
@@ -122,32 +87,19 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
     '<BACKUP>': 'a name for the backup',
     '--to <ADDRESS>': {
       about: "a directory, ssh://HOST/POOL/DIR or 's3://BUCKET/PREFIX?endpoint=URL'",
+      repetition: 'refused',
       required: true,
       parse: normaliseDestination,
     },
-    '--path <DIR>': 'copy only this directory; the default is the entire pool',
-    '--every <DURATION>': {
-      about: 'run it at this interval, such as 1h; by default it runs only on request',
-      parse: parseEvery,
-    },
+    ...BACKUP_OPTIONS,
     '--keep <COUNTS>': {
-      about: 'the points to keep, such as hourly=24,daily=30; the default is all',
+      ...repeated('the points to keep, such as hourly=24,daily=30; the default is all'),
       parse: parseKeep,
-    },
-    '--parity <PERCENT>': {
-      about: 'the parity with which a repository repairs itself: 5 to 50 in steps of 5, or off; the default is 5',
-      parse: parseParity,
-    },
-    '--verify-every <DURATION>': {
-      about: 'the time in which runs read the whole backup back, or off; the default is 30d',
-      parse: parseVerifyEvery,
     },
     ...LIMIT,
     ...KEY_FILE,
     '--unencrypted': { about: 'write to a repository without a key', conflicts: ['backupKeyFile'] },
-    '--accounts': 'also copy the S3 users, keys and policies',
-    '--expire-others': 'let --keep expire the points that other pools have written to the repository',
-    '--replace': 'change an existing backup; give all its options again',
+    '--replace': 'replace an existing backup; "backup set" changes single options',
   },
   help: `
 This contacts the destination, but copies nothing yet. Over ssh, the user who
@@ -172,7 +124,7 @@ first point of each, and the newest.`,
 }).action(async (session, given) => {
   const { output, pool } = session;
   const { backup: name, to: address, backupKeyFile: file, unencrypted = false, every, keep, limit } = given;
-  const { accounts = false, expireOthers = false, replace = false, parity, verifyEvery } = given;
+  const { accounts, expireOthers = false, replace = false, parity, verifyEvery } = given;
   checkBackupName(name);
   if (isSshAddress(address)) {
     refuseKey(file);
@@ -185,7 +137,7 @@ first point of each, and the newest.`,
   }
   await refuseMountpoint(session, address);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
-    const path = await existingPath(session, client, given.path);
+    const paths = await existingPaths(session, client, given.path ?? ['/']);
     const repository = isSshAddress(address)
       ? undefined
       : await repositoryFields(session, client, address, file, unencrypted);
@@ -193,8 +145,8 @@ first point of each, and the newest.`,
       verb: 'backup-add',
       name,
       address,
-      path,
-      every,
+      ...pathFields(paths),
+      every: replace ? every : (every ?? undefined),
       keep,
       limit,
       accounts,
@@ -208,14 +160,14 @@ first point of each, and the newest.`,
   });
   const { warnings = [], recovery, ...report } = answer;
   if (report.cluster_target === undefined) {
-    output.line(`Backup "${name}" copies ${report.path} of pool "${pool}" to ${report.target}.`);
+    output.line(`Backup "${name}" copies ${copiedText(report)} of pool "${pool}" to ${report.target}.`);
   } else {
     output.line(
       `Backup "${name}" copies all partitions of cluster "${pool}", also later ones, to ${report.cluster_target}.`,
     );
   }
-  if (every === undefined || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
-  if (every !== undefined) {
+  if (report.every_seconds === null || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
+  if (report.every_seconds !== null) {
     output.line(
       unmounted
         ? 'Its schedule runs only while the pool is mounted or served.'

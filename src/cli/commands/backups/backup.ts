@@ -12,6 +12,7 @@ import { changeKey, testKey } from './keys.js';
 import { list } from './list.js';
 import { existingPath } from './places.js';
 import { restore } from './restore.js';
+import { set } from './set.js';
 import { sheet } from './sheet.js';
 import { serve } from './streams.js';
 import { incompleteLines, outcomeOf, progressBar, reportIncomplete } from './transfers.js';
@@ -168,4 +169,4 @@ Example:
   ostraka backup add photos vault --to ssh://vault/tank/photos --every 1h
   ostraka backup run photos vault
   ostraka backup restore photos --from vault --into old --at yesterday`,
-}).of([add, run, list, check, restore, sheet, testKey, changeKey, forget, remove, promote, serve]);
+}).of([add, set, run, list, check, restore, sheet, testKey, changeKey, forget, remove, promote, serve]);

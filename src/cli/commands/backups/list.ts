@@ -2,7 +2,7 @@
 import { allItems } from '../../../admin/paging.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
-import { backupWarnings } from '../../../admin/monitoring/api/copies-text.js';
+import { backupWarnings, copiedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/backup/backup-report.js';
 import { shortId } from '../../../copies/backup/choose-point.js';
 import { isAtRisk } from '../../../copies/backup/damage-text.js';
@@ -28,11 +28,11 @@ function stateOf(backup: BackupReport): string {
 }
 
 function backupRow(backup: BackupReport): Cell[] {
-  const { name, path, every_seconds: every, keep, last_good: good, target } = backup;
+  const { name, every_seconds: every, keep, last_good: good, target } = backup;
   const interval = every === null ? null : formatDuration(every).replace(/ 0 \w+$/, '');
   return [
     name,
-    path,
+    copiedText(backup),
     interval,
     keep ?? 'all',
     good === null ? 'none' : formatSince(good.at),

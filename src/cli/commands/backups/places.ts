@@ -4,9 +4,12 @@ import { RATE_LIMIT_MIN } from '../../../admin/limits.js';
 import type { Client } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { parseRate } from '../../../base/values/size.js';
+import { trimInvisible } from '../../../base/values/text.js';
 import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import { parseStoreAddress } from '../../../data/disk/s3/address.js';
 import type { RepositoryHeader, RepositoryKey } from '../../../copies/backup/repository/api.js';
+import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
+import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { askPassphrase, isTyped, readKeyFile } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
 import { invalid } from '../../shared/parameters.js';
@@ -21,7 +24,7 @@ export const LIMIT = {
   '--limit <RATE>': { about: 'transfer at most this many bytes a second, such as 5M', parse: parseLimit },
 } as const;
 
-function parseLimit(text: string, option: string): number | undefined {
+export function parseLimit(text: string, option: string): number | undefined {
   const rate = parseRate(text);
   if (rate === 0) return undefined;
   return rate !== undefined && rate >= RATE_LIMIT_MIN
@@ -52,20 +55,32 @@ export async function newPath(session: Session, client: Client, text: string): P
   return `/${names.join('/')}`;
 }
 
+function environmentCredentials(): StoreCredentials | undefined {
+  const read = (name: string): string | undefined => trimInvisible(process.env[name] ?? '') || undefined;
+  const accessKeyId = read('AWS_ACCESS_KEY_ID');
+  const secretAccessKey = read('AWS_SECRET_ACCESS_KEY');
+  if (accessKeyId === undefined || secretAccessKey === undefined) return undefined;
+  return { accessKeyId, secretAccessKey, sessionToken: read('AWS_SESSION_TOKEN') };
+}
+
 /**
  * A running daemon does not see this command's environment, so the keys in it are passed on. A profile takes
  * precedence.
  */
 export function ownCredentials({ remote }: Session, address: string): StoreCredentials | undefined {
-  const {
-    AWS_ACCESS_KEY_ID: accessKeyId,
-    AWS_SECRET_ACCESS_KEY: secretAccessKey,
-    AWS_SESSION_TOKEN: sessionToken,
-  } = process.env;
-  if (remote || !address.startsWith('s3://')) return undefined;
-  if (!accessKeyId || !secretAccessKey) return undefined;
-  if (parseStoreAddress(address).profile !== undefined) return undefined;
-  return { accessKeyId, secretAccessKey, sessionToken: sessionToken || undefined };
+  const credentials = environmentCredentials();
+  if (remote || credentials === undefined || !address.startsWith('s3://')) return undefined;
+  return parseStoreAddress(address).profile === undefined ? credentials : undefined;
+}
+
+export const NEW_CREDENTIALS = {
+  '--new-credentials': "take the store's keys from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+} as const;
+
+export function newCredentials(): StoreCredentials {
+  return (
+    environmentCredentials() ?? refuse('EINVAL', '--new-credentials needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
+  );
 }
 
 /** Opens the header of a repository with the key in `file`, or with a passphrase that it asks for. */
@@ -99,4 +114,30 @@ export function refuseKey(file: string | undefined): void {
       'ssh encrypts the transfer. To encrypt the copy, encrypt the other pool.',
     );
   }
+}
+
+/** The daemon knows only a present mount. A later one would hide the backup. */
+export async function refuseMountpoint(session: Session, address: string): Promise<void> {
+  if (session.remote || !isDirectoryAddress(address)) return;
+  const mountpoint = await lastMountpoint(session);
+  if (!mountpoint) return;
+  const physical = await pathResolver();
+  const { path } = await physical(address);
+  if (liesIn(path, mountpoint)) {
+    refuse(
+      'EINVAL',
+      `the directory of the backup is inside the pool's mount point ${mountpoint}`,
+      'Choose a directory on another disk.',
+    );
+  }
+}
+
+/** A daemon of an earlier release knows only `path`. */
+export const pathFields = (paths: readonly string[]): { path?: string | undefined; paths?: string[] } =>
+  paths.length > 1 ? { paths: [...paths] } : { path: paths[0] };
+
+export async function existingPaths(session: Session, client: Client, texts: readonly string[]): Promise<string[]> {
+  const paths: string[] = [];
+  for (const text of texts) paths.push(await existingPath(session, client, text));
+  return paths;
 }

@@ -4,8 +4,9 @@ import { parsePast } from '../../../base/values/moment.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { remoteCommand } from '../../shared/command.js';
+import { repeated } from '../../shared/parameters.js';
 import { formatTime, nowMs } from '../../shared/values.js';
-import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock } from './places.js';
+import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock, pathFields } from './places.js';
 import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 function parseAt(text: string): number | undefined {
@@ -23,7 +24,7 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
       about: 'an ssh:// or s3:// address, the path of a directory, or the name of a backup of this pool',
       required: true,
     },
-    '--into <DIR>': { about: 'a new or empty directory', required: true },
+    '--into <DIR>': { about: 'a new or empty directory', inPool: true, required: true },
     '--at <TIME>': {
       about: 'the newest point at or before this time, such as "2031-05-17 14:30" or "2 days ago"',
       parse: parseAt,
@@ -33,7 +34,7 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
       about: 'the pool that was backed up, if the repository has points of several pools',
       conflicts: ['point'],
     },
-    '--path <PATH>': 'only this directory or file, from the top of what was copied',
+    '--path <PATH>': { ...repeated('only this directory or file, from the top of what was copied'), inPool: true },
     ...KEY_FILE,
     ...LIMIT,
     '--accounts': 'also restore the S3 users, keys and policies',
@@ -41,8 +42,9 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
   },
   help: `
 The default is the newest point. A date without a time means its start. A single
-file is restored as DIR/NAME. The files appear together at the end, and are
-writable. If the command is interrupted, run it again to continue.
+file is restored as DIR/NAME. With several paths, DIR stands for their common
+directory. The files appear together at the end, and are writable. If the
+command is interrupted, run it again to continue.
 
 A whole point that goes into / or to its original path comes back with its
 buckets, locks, quotas, classes and notifications. Its lifecycle rules wait for
@@ -54,7 +56,7 @@ The copy gives no additional user access to them, and you can delete it.`,
     'photos --from vault --into old --path 2024/a.jpg',
   ],
 }).action(async (session, given) => {
-  const { from, at, point, source, path = '/', backupKeyFile: file, limit, accounts = false, exact } = given;
+  const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts = false, exact } = given;
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
   if (address !== undefined && isSshAddress(address)) refuseKey(file);
@@ -62,7 +64,7 @@ The copy gives no additional user access to them, and you can delete it.`,
     const request = {
       verb: 'backup-restore',
       into: await newPath(session, client, given.into),
-      path,
+      ...pathFields(path),
       at,
       point,
       source,

@@ -9,6 +9,7 @@ import { formatBytes } from '../../../base/values/size.js';
 import { parseKeep } from '../../../copies/backup/retention.js';
 import { command, type Session } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';
+import { onlyOne, append } from '../../shared/parameters.js';
 import { STANDARD_INPUT } from '../../shared/saved-file.js';
 import { formatTime } from '../../shared/values.js';
 import { existingPath, newPath } from './places.js';
@@ -23,7 +24,7 @@ export const send = command('send', 'write a snapshot, or what changed between t
     '<POOL>': 'the pool',
     '[SNAPSHOT]': 'the snapshot to send; without one, a read-only or full pool sends its present files',
     '--since <SNAPSHOT>': 'send only what changed since this snapshot, which the receiver has',
-    '--path <DIR>': 'send only this directory; the default is the entire pool',
+    '--path <DIR>': { ...onlyOne('send only this directory; the default is the entire pool'), inPool: true },
     '--resume <TOKEN>': { about: 'send the rest of an interrupted stream', conflicts: ['since', 'path'] },
     '--accounts': 'also send the S3 users, keys and policies',
     '--plain': 'repeat shared data, for a receiver that refuses format version 2',
@@ -139,6 +140,7 @@ export const serve = command('serve', "answer another machine's backup; ssh runs
     '--into <DIR>': 'confine the source to this directory',
     '--keep <COUNTS>': {
       about: 'the states to keep, such as daily=30, whatever the source asks for',
+      collect: append,
       parse: parseKeep,
     },
     '--accounts': "let a confined source write this pool's S3 users, keys and policies",

@@ -64,6 +64,7 @@ import { partitionCommands } from './partition.js';
 import { scope } from './scope.js';
 import { status } from './status.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
+import { forEach } from '../../shared/parameters.js';
 
 const POLL_MS = 100;
 /** The node may first have to load a checkpoint. */
@@ -265,7 +266,7 @@ Example:
 const move = command('move', 'make another node the leader of a partition, without failed requests', {
   takes: {
     '<NAME>': 'the cluster',
-    '--partition <NUMBER>': 'the partition; needed if there are several',
+    '--partition <NUMBER>': forEach('the partition; needed if there are several'),
     '--to <NODE>': 'the new leader',
     '--auto': 'let the cluster choose the leader again',
     ...KNOWN_ETCD,
@@ -340,7 +341,7 @@ async function awaitLeader(output: Output, kv: KeyValueStore, partition: number,
 const leave = command('leave', 'remove this machine, or another node, from a cluster', {
   takes: {
     '<NAME>': 'the cluster',
-    '--node <LABEL>': 'remove this node instead, for example because its machine is gone',
+    '--node <LABEL>': forEach('remove this node instead, for example because its machine is gone'),
     '--force': 'make this machine forget the cluster at once, even if etcd cannot be told',
     ...KNOWN_ETCD,
   },

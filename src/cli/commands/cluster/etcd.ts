@@ -3,6 +3,7 @@ import { refuse } from '../../../base/errors.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
+import { append } from '../../shared/parameters.js';
 import { etcdWarnings, findCluster, KNOWN_ETCD, memberUrls, withEtcd } from './etcd-options.js';
 
 const NAMES = { '<NAME>': 'the cluster', '<LABEL>': 'your name for the further etcd' } as const;
@@ -10,7 +11,12 @@ const NAMES = { '<NAME>': 'the cluster', '<LABEL>': 'your name for the further e
 const set = command('set', 'add an etcd for the logs of new partitions, or change its members', {
   takes: {
     ...NAMES,
-    '--members <URLS>': { about: 'the client URLs of its members, separated by commas', required: true },
+    '--members <URLS>': {
+      about: 'the client URLs of its members, separated by commas',
+      collect: append,
+      parse: (lists: string[]) => lists.join(),
+      required: true,
+    },
     '--lost': 'accept an empty etcd in place of a lost one; the cluster then halts until it is recovered',
     ...KNOWN_ETCD,
   },

@@ -280,7 +280,7 @@ export async function joinInvited(
 export const retire = command('retire', "move a host's data to the other hosts, and shut it out", {
   takes: {
     '<NAME>': 'the cluster',
-    '--host <LABEL>': { about: 'the host that goes', required: true },
+    '--host <LABEL>': { about: 'the host that goes', repetition: 'refused', required: true },
     '--dead': 'the host will not return, so rebuild its data from the others',
   },
   help: `

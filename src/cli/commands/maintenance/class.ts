@@ -19,7 +19,7 @@ import { jobReport } from '../../../admin/monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
-import { POOL } from '../../shared/parameters.js';
+import { POOL, poolPath, onlyOne } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { printClassTable, classFields } from '../reports.js';
 import {
@@ -57,7 +57,7 @@ x-amz-storage-class. Existing data is converted while the pool stays in use.`,
         parse: (text: string) => formatCode(parseCode(text)),
       },
       '--compression <SETTING>': { about: 'off, zstd, or zstd:LEVEL', parse: parseCompression },
-      '--disks <GROUP>': 'the group of disks that holds its data (see "ostraka disk group"), or all',
+      '--disks <GROUP>': onlyOne('the group of disks that holds its data (see "ostraka disk group"), or all'),
       '--watch': 'show progress until existing data is converted',
     },
     help: `
@@ -102,7 +102,7 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
     span: 'found',
     takes: {
       ...ON_POOL,
-      '<PATH>': 'a file or directory on a mounted pool or in POOL',
+      '<PATH>': poolPath('a file or directory on a mounted pool or in POOL'),
       '<CLASS>': 'a defined class',
       '--watch': 'show progress until existing data is converted',
     },
@@ -124,7 +124,7 @@ A file keeps its class when it is renamed or linked.`,
   ),
   remoteCommand('show|get', 'show the storage class of a file or directory', {
     span: 'found',
-    takes: { ...ON_POOL, '<PATH>': 'a file or directory on a mounted pool or in POOL' },
+    takes: { ...ON_POOL, '<PATH>': poolPath('a file or directory on a mounted pool or in POOL') },
     help: '"ostraka where" shows how a file is stored now.',
     examples: ['/srv/photos/2019'],
   }).action(({ context, output }, { pool, path }) =>

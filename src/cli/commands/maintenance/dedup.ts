@@ -6,7 +6,7 @@ import { isActive } from '../../../engine/durability/jobs/progress.js';
 import { dedupSentences } from '../../../admin/monitoring/api/dedup-text.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { POOL } from '../../shared/parameters.js';
+import { POOL, forEach } from '../../shared/parameters.js';
 import { withPath } from '../../shared/path-on-pool.js';
 import { formatSince, formatSize } from '../../shared/values.js';
 import { controlJob, RATE, PRIORITY, paceHelp, waitsFor, type JobOf } from '../../shared/watch-job.js';
@@ -24,7 +24,10 @@ export const dedup = remoteCommand('dedup', 'make equal data share one copy, and
   span: 'each',
   takes: {
     ...POOL,
-    '--path <DIR>': 'examine only this directory, given in the mount or from the root of the pool',
+    '--path <DIR>': {
+      ...forEach('examine only this directory, given in the mount or from the root of the pool'),
+      inPool: true,
+    },
     '--dry-run': 'free nothing, and wait to report what a run would free',
     '--watch': 'show progress until the run ends, and report what it freed',
     ...RATE,
@@ -52,7 +55,8 @@ Scrub and repairs go before it. It continues after an unmount or a crash.
   examples: ['photos --dry-run', 'photos --watch', 'photos --path /laptops --rate 50M', 'photos --status --watch'],
 }).action(({ context, output, pool, open }, { path: typed, dryRun, ...given }) => {
   const work = (client: Client, opened: OpenedPool, path?: string): Promise<void> => {
-    const waits = dryRun ?? waitsFor(given, opened);
+    // A pool runs one such job at a time.
+    const waits = dryRun === true || context.turn?.isLast === false || waitsFor(given, opened);
     const controls = { ...given, waits, follows: given.watch, options: { path, dryRun } };
     return controlJob(output, client, 'dedup', controls, (answer) => {
       printOutcome(output, answer, waits);

@@ -80,7 +80,14 @@ index backups. An index backup does not preserve old versions of files.`,
   }),
   remoteCommand('place', 'move the voters, which hold the index, to a group of disks', {
     span: 'each',
-    takes: { ...POOL, '--disks <GROUP>': { about: 'the group (see "ostraka disk group"), or all', required: true } },
+    takes: {
+      ...POOL,
+      '--disks <GROUP>': {
+        about: 'the group (see "ostraka disk group"), or all',
+        repetition: 'refused',
+        required: true,
+      },
+    },
     help: `
 Every change is written to the voters. If they are on SSDs, a write to a class
 on those SSDs lets all other disks sleep. The pool stays in use meanwhile.

@@ -32,7 +32,7 @@ import { printMetadata } from './check.js';
 const NEXT_DAEMON_LIMIT_MS = 600_000;
 const NEXT_DAEMON_POLL_MS = 250;
 
-function collectSeconds(text: string): number {
+function convertSeconds(text: string): number {
   const seconds = Math.floor((parseDuration(text) ?? 0) / 1000);
   if (seconds < 1) throw new InvalidArgumentError('Give a time of at least a second, such as 12h or 7d.');
   return seconds;
@@ -47,7 +47,7 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
     ...PRIORITY,
     '--within <TIME>': {
       about: 'speed up as needed to end within this time (default: the setting scrub-interval, or 30d)',
-      collect: collectSeconds,
+      convert: convertSeconds,
       conflicts: ['pause', 'resume', 'cancel', 'status'],
     },
     '--pause': 'pause the scrub',

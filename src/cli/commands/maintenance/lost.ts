@@ -8,12 +8,14 @@ import { must } from '../../../base/assert.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
+import { respell } from '../../../base/values/spellings.js';
 import type { FileId } from '../../../engine/durability/recover/lost-file.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import { typedPaths } from '../../shared/output.js';
-import { POOL, needsConfirmation } from '../../shared/parameters.js';
+import { POOL, needsConfirmation, onlyOne, poolPath } from '../../shared/parameters.js';
 import { serverPath } from '../../shared/path-on-pool.js';
-import { outcomeOf, progressBar, reportIncomplete } from '../backups/transfers.js';
+import { outcomeOf, progressBar, incompleteLines } from '../backups/transfers.js';
 
 const FILE_HELP = 'the ID or the path that "lost list" shows';
 
@@ -44,9 +46,9 @@ the damage that is known; "ostraka scrub" finds all of it.`,
     span: 'found',
     takes: {
       ...POOL,
-      '[FILE]': FILE_HELP,
+      '[FILE]': poolPath(FILE_HELP),
       '[COPY]': 'a complete copy of the file',
-      '--from <BACKUP>': 'repair all files from this backup of the pool, in place of FILE and COPY',
+      '--from <BACKUP>': onlyOne('repair all files from this backup of the pool, in place of FILE and COPY'),
       '--unverified': 'accept the copy even if the pool has no checksum of the lost bytes',
     },
     help: `
@@ -78,7 +80,12 @@ all damage is known. The exit code is 10 if files are left, which it names.`,
   ),
   remoteCommand('give-up', 'accept that the lost data of a file is gone, even if it is locked', {
     span: 'found',
-    takes: { ...POOL, '[FILE]': FILE_HELP, '--all': 'give up the lost data of all files', '--yes': 'make the change' },
+    takes: {
+      ...POOL,
+      '[FILE]': poolPath(FILE_HELP),
+      '--all': 'give up the lost data of all files',
+      '--yes': 'make the change',
+    },
     help: `
 The file stays, with its lock and all bytes that can be read. Reading the others
 fails with EIO, but they no longer count against the pool's health. They can
@@ -122,7 +129,14 @@ async function fromBackup(
   } else {
     output.line(`Put back ${formatBytes(bytes)} from backup "${name}", which repairs ${plural(files, 'file')}.`);
   }
-  reportIncomplete(output, incomplete, 'Try another backup, or a copy of each file.');
+  if (incomplete !== undefined) {
+    output.warning(
+      `the repair is incomplete, because the backup has no usable copy of ${plural(incomplete.count, 'file')}:`,
+    );
+    for (const line of incompleteLines(incomplete)) output.note(line);
+    output.note('Try another backup, or a copy of each file.');
+    process.exitCode = exitCodes.incomplete.code;
+  }
   output.result({ pool, name, ...result });
 }
 
@@ -148,7 +162,11 @@ async function findFile(client: Client, text: string): Promise<FileId> {
   if (ino !== undefined) return { ino: Number(ino), snapshot: snapshot === undefined ? undefined : Number(snapshot) };
   for (const givenUp of [false, true]) {
     const { files } = await allListed(client, givenUp);
-    const file = files.find((each) => pathText(each) === text);
+    const paths = files.map((each) => `${pathText(each) ?? ''}/`);
+    const isListed = async (names: readonly string[]): Promise<boolean> =>
+      paths.some((path) => path.startsWith(`${names.join('/')}/`));
+    const names = await respell(text.split('/'), isListed);
+    const file = files.find((each) => pathText(each) === names.join('/'));
     if (file !== undefined) return idOf(file);
   }
   throw new OperatingError('ENOENT', `"${text}" is not among the files that have lost data`, {

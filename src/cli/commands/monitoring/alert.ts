@@ -11,6 +11,7 @@ import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
 import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { deliveryReport } from '../../../admin/monitoring/alerts/dispatcher.js';
+import { changing } from '../../../admin/monitoring/alerts/receiver-change.js';
 import {
   readReceivers,
   adding,
@@ -23,6 +24,8 @@ import {
   shownTarget,
   WEBHOOK_FORMATS,
   type Receiver,
+  readReceiverList,
+  type ReceiverEdit,
 } from '../../../admin/monitoring/alerts/receivers.js';
 import { sendTest } from '../../../admin/monitoring/alerts/send.js';
 import { missingText } from '../../../admin/monitoring/api/cluster-text.js';
@@ -36,19 +39,22 @@ import { readEventState } from '../../../admin/monitoring/events/event-store.js'
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { POOL, type Given } from '../../shared/parameters.js';
+import type { Output } from '../../shared/output.js';
+import { POOL, onlyOne, repeated } from '../../shared/parameters.js';
+import { runInTurns } from '../../shared/repetitions.js';
 import { readSecretText } from '../../shared/saved-file.js';
+import { needsChange, UNSET } from '../../shared/single-changes.js';
 import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { scheduleRetry } from '../mounting/service-control.js';
 import { noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
-import { MAIL, smtpOf } from './mail-options.js';
+import { MAIL, smtpOf, smtpChangeOf } from './mail-options.js';
 
 const TARGETS = {
   ...MAIL,
-  '--webhook <URL>': 'send a POST request',
-  '--webhook-file <FILE>': 'read the URL from this file; - means standard input',
-  '--command <PATH>': 'run this program, without a shell or arguments',
+  '--webhook <URL>': repeated('send a POST request'),
+  '--webhook-file <FILE>': repeated('read the URL from this file; - means standard input'),
+  '--command <PATH>': repeated('run this program, without a shell or arguments'),
   '--format <FORMAT>': { about: "the form of a webhook's request", choices: WEBHOOK_FORMATS },
 } as const;
 
@@ -68,7 +74,7 @@ export const alert = noun('alert', 'send mail, call a webhook or run a command w
       '--level <LEVEL>': { about: 'the lowest severity that is sent', choices: SEVERITIES, default: 'warning' },
     },
     help: `
-Give one of --mail, --webhook, --webhook-file and --command. The receiver gets
+Each --mail, --webhook, --webhook-file and --command adds a receiver, which gets
 one message when a trouble begins and one when it is over. A failed delivery is
 retried for three days. With --level info it also gets jobs and health changes.
 
@@ -84,20 +90,59 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
       'photos --webhook https://ntfy.sh/my-secret-topic',
       'photos --command /usr/local/bin/page-me --level critical',
     ],
-  }).action(async ({ context, folders, output, pool }, { level, all, ...given }) => {
-    const definition = await readDefinition(folders, pool);
-    const target = await targetOf(given);
+  }).action(async ({ context, output, pool }, { level, all, ...given }) => {
+    const targets = await targetsOf(context, given);
+    if (targets.length === 0) refuse('EINVAL', 'give one of --mail, --webhook, --webhook-file and --command');
+    if (given.format !== undefined && !targets.some(({ type }) => type === 'webhook')) {
+      refuse('EINVAL', '--format applies only to a webhook');
+    }
+    if (given.smtp !== undefined && given.mail === undefined) refuse('EINVAL', 'only mail goes through an SMTP server');
     const smtp = await smtpOf(context, given);
-    const wanted = { ...target, smtp };
-    checkTarget(wanted);
-    if (wanted.type === 'command') await checkCommand(context, definition, wanted.target);
-    const format = wanted.type === 'webhook' ? (given.format ?? formatFor(wanted.target)) : undefined;
-    const add = all ? addToCluster : addToPool;
-    const receiver = await add(context, { ...wanted, format, level });
+    const wanted = targets.map(({ type, target }) => ({
+      type,
+      target,
+      level,
+      smtp: type === 'mail' ? smtp : undefined,
+      format: type === 'webhook' ? (given.format ?? formatFor(target)) : undefined,
+    }));
+    for (const each of wanted) checkTarget(each);
 
-    const formatText = format ? `, format ${format}` : '';
-    output.line(`Added receiver ${receiver.id}: ${receiver.type} ${receiver.receiver}${formatText}`);
-    output.line(`Try it: ostraka alert test ${pool} ${receiver.id}${all ? ' --all' : ''}`);
+    const add = all ? addToCluster : addToPool;
+    const runs = wanted.map((each) => async (own: Output) => {
+      const receiver = await add(context, each);
+      own.line(`Added ${receiverText(receiver)}`);
+      own.line(`Try it: ostraka alert test ${pool} ${receiver.id}${all ? ' --all' : ''}`);
+      own.result(receiver);
+    });
+    await runInTurns(output, runs);
+  }),
+  command('set', 'change some options of a receiver, and keep the others', {
+    span: 'own',
+    takes: {
+      ...OWNER,
+      '<ID>': { about: 'the number that "alert list" shows', parse: parseId },
+      ...TARGETS,
+      '--mail <ADDRESS>': onlyOne('the new address'),
+      '--smtp-password-file <FILE>': 'read the new password from this file; - means standard input',
+      '--webhook <URL>': onlyOne('the new URL'),
+      '--webhook-file <FILE>': onlyOne('read the new URL from this file; - means standard input'),
+      '--command <PATH>': onlyOne('the new program'),
+      '--level <LEVEL>': { about: 'the lowest severity that is sent', choices: SEVERITIES },
+      ...UNSET,
+      '--test': 'send a test message first, and change nothing if that fails',
+    },
+    examples: ['photos 1 --level critical', 'photos 1 --smtp-password-file password --test'],
+  }).action(async ({ context, output, usage }, { id, all, test, level, format, ...given }) => {
+    if (all && test) usage('--test works only for the receivers of one pool; run "ostraka alert test" afterwards');
+    const [to, another] = await targetsOf(context, given);
+    if (another !== undefined) usage('a receiver has only one address');
+    const change = { to, level, format, smtp: await smtpChangeOf(context, given, given.unset) };
+    needsChange(context, change, '--level');
+    if (test) await tryChange(context, changing(id, change));
+    const receiver = all
+      ? await withCluster(context, (client) => client.request({ verb: 'alert-set-all', id, ...change }))
+      : await editInPool(context, 'alert-set', { id, level }, changing(id, change));
+    output.line(`Changed ${receiverText(receiver)}, level ${receiver.level}`);
     output.result(receiver);
   }),
   command('list', 'show the receivers, and whether alerts reach them', { span: 'own', takes: OWNER }).action(
@@ -135,7 +180,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     await readDefinition(folders, pool);
     const receiver = all
       ? await withCluster(context, (client) => client.request({ verb: 'alert-remove-all', id }))
-      : await removeFromPool(context, id);
+      : await editInPool(context, 'alert-remove', { id }, removing(id));
     await storeOnDisks(context);
     output.line(`Removed receiver ${id}: ${receiver.type} ${receiver.receiver}`);
     output.result(receiver);
@@ -209,10 +254,27 @@ async function addToPool({ context, folders, pool }: Session, wanted: NewReceive
   return receiverReport(receiver);
 }
 
-async function removeFromPool({ context, folders, pool }: Session, id: number): Promise<ReceiverReport> {
-  const remove = (): Promise<Receiver> => changeReceivers(folders, pool, removing(id));
-  const receiver = await audited(context, pool, 'alert-remove', { id }, remove);
+async function editInPool(
+  { context, folders, pool }: Session,
+  action: string,
+  details: Readonly<Record<string, unknown>>,
+  edit: ReceiverEdit,
+): Promise<ReceiverReport> {
+  const receiver = await audited(context, pool, action, details, () => changeReceivers(folders, pool, edit));
+  await storeOnDisks(context);
   return receiverReport(receiver);
+}
+
+async function tryChange({ folders, pool }: Session, edit: ReceiverEdit): Promise<void> {
+  const definition = await readDefinition(folders, pool);
+  const receiver = edit(await readReceiverList(folders, pool));
+  const [result] = await sendTest([receiver], definition, 'unknown', new AbortController().signal);
+  if (result?.error) refuse('EIO', `the test message has failed: ${result.error}`, 'Nothing was changed.');
+}
+
+function receiverText({ id, type, receiver, format }: ReceiverReport): string {
+  const formatText = format ? `, format ${format}` : '';
+  return `receiver ${id}: ${type} ${receiver}${formatText}`;
 }
 
 /** The machine of a server may be replaced at any time. */
@@ -296,20 +358,25 @@ async function checkCommand({ output }: Context, { lastMountpoint }: PoolDefinit
   }
 }
 
-async function targetOf({
-  mail,
-  webhook,
-  webhookFile,
-  command,
-  format,
-}: Given<typeof TARGETS>): Promise<Pick<Receiver, 'type' | 'target'>> {
-  if ([mail, webhook, webhookFile, command].filter((given) => given !== undefined).length !== 1) {
-    refuse('EINVAL', 'give exactly one of --mail, --webhook, --webhook-file and --command');
+type Target = Pick<Receiver, 'type' | 'target'>;
+type Addresses = Readonly<Record<'mail' | 'webhook' | 'webhookFile' | 'command', string | string[] | undefined>>;
+
+/** @throws OperatingError if one of them is not valid */
+async function targetsOf(session: Session, given: Addresses): Promise<Target[]> {
+  const definition = await readDefinition(session.folders, session.pool);
+  const valuesOf = (key: keyof Addresses): Set<string> => new Set([given[key] ?? []].flat());
+  const targets: Target[] = [];
+  for (const target of valuesOf('mail')) targets.push({ type: 'mail', target });
+  for (const target of valuesOf('webhook')) targets.push({ type: 'webhook', target });
+  for (const file of valuesOf('webhookFile')) {
+    targets.push({ type: 'webhook', target: await readSecretText(file, 'the webhook file') });
   }
-  if (format !== undefined && (mail ?? command) !== undefined) refuse('EINVAL', '--format applies only to a webhook');
-  if (mail !== undefined) return { type: 'mail', target: mail };
-  if (command !== undefined) return { type: 'command', target: resolve(command) };
-  return { type: 'webhook', target: webhook ?? (await readSecretText(webhookFile ?? '', 'the webhook file')) };
+  for (const path of valuesOf('command')) targets.push({ type: 'command', target: resolve(path) });
+  for (const each of targets) {
+    checkTarget(each);
+    if (each.type === 'command') await checkCommand(session, definition, each.target);
+  }
+  return targets;
 }
 
 /** Returns a handler for the refusal by a daemon of a release without alerts. */

@@ -11,13 +11,13 @@ import { poolPaths } from '../../../pool/config/folders.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import type { AuditPage, AuditPositions } from '../../../admin/monitoring/api/audit-page.js';
 import type { ClusterAudit } from '../../../admin/monitoring/api/whole-cluster.js';
-import { deletionsOf, fieldsOf, type FoundLine, matches } from '../../../admin/monitoring/audit/filter.js';
+import { deletionsOf, fieldsOf, type FoundLine, matches, type AnyOf } from '../../../admin/monitoring/audit/filter.js';
 import { AuditSearch, type SearchOptions } from '../../../admin/monitoring/audit/search.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
-import { POOL, parseLast } from '../../shared/parameters.js';
+import { POOL, parseLast, repeated } from '../../shared/parameters.js';
 import { nowMs } from '../../shared/values.js';
 import { ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-cluster.js';
 
@@ -31,16 +31,16 @@ export const audit = remoteCommand('audit', "search a pool's log of S3 requests 
     ...ALL_NODES,
     '--since <TIME>': 'only lines from this time on',
     '--until <TIME>': 'only lines before this time',
-    '--user <USER>': 'only what this user did, and actions on this user',
-    '--access-key <ID>': 'only requests with this key or its sessions, and actions on it',
-    '--bucket <BUCKET>': 'only lines about this bucket',
-    '--prefix <TEXT>': 'only lines about keys that begin with this text',
-    '--operation <OPERATION>': 'only this operation, such as PutObject or key-create',
+    '--user <USER>': repeated('only what this user did, and actions on this user'),
+    '--access-key <ID>': repeated('only requests with this key or its sessions, and actions on it'),
+    '--bucket <BUCKET>': repeated('only lines about this bucket'),
+    '--prefix <TEXT>': repeated('only lines about keys that begin with this text'),
+    '--operation <OPERATION>': repeated('only this operation, such as PutObject or key-create'),
     '--address <ADDRESS>': {
-      about: 'only requests from this address or network, such as 192.0.2.0/24',
-      parse: addressMatcher,
+      ...repeated('only requests from this address or network, such as 192.0.2.0/24'),
+      parse: (texts: string[]) => texts.map(addressMatcher),
     },
-    '--request-id <ID>': 'only this request',
+    '--request-id <ID>': repeated('only this request'),
     '--denied': 'only what was denied',
     '--failed': 'only what did not succeed, for any reason',
     '--admin': 'only administrative actions',
@@ -50,8 +50,9 @@ export const audit = remoteCommand('audit', "search a pool's log of S3 requests 
   },
   help: `
 The log has a line for each S3 request and each administrative action. The pool
-need not be running. A line must meet all conditions. A TIME is a date, a date
-and time, or a duration before now. The setting audit-size limits the log.`,
+need not be running. A line must match each option, with any of its values. A
+TIME is a date, a date and time, or a duration before now. The setting
+audit-size limits the log.`,
   examples: [
     'photos --last 20 --follow',
     'photos --since 2h --denied',
@@ -148,17 +149,22 @@ function clusterPages(
   };
 }
 
+function single(values: AnyOf<string>): string | undefined {
+  const [only, other] = [values].flat();
+  return other === undefined ? only : undefined;
+}
+
 /** The daemon tests the conditions that it knows, and the command the others. */
 async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, options: SearchOptions): Promise<void> {
   const { user, accessKey, bucket, prefix, operation, denied, failed, admin } = options;
   const { sinceMs, untilMs = Infinity, last = Infinity } = options;
   const filter = {
     sinceMs: sinceMs === undefined ? undefined : Math.max(0, Math.ceil(sinceMs)),
-    user,
-    accessKey,
-    bucket,
-    prefix,
-    operation,
+    user: single(user),
+    accessKey: single(accessKey),
+    bucket: single(bucket),
+    prefix: single(prefix),
+    operation: single(operation),
     denied,
     failed,
     admin,

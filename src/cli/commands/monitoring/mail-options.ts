@@ -1,13 +1,15 @@
 /** The options that say where an alert's mail goes, and through which server. */
+import type { ReceiverChange } from '../../../admin/monitoring/alerts/receiver-change.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { parseListen } from '../../../pool/config/s3-settings.js';
 import { isOwnMachine, SMTP_SECURITIES, type SmtpServer } from '../../../admin/monitoring/alerts/receivers.js';
 import type { KeyContext } from '../../keys/key-context.js';
 import { readPassword } from '../../keys/read-secret.js';
-import type { Given } from '../../shared/parameters.js';
+import { type Given, repeated } from '../../shared/parameters.js';
+import { unsetKeys } from '../../shared/single-changes.js';
 
 export const MAIL = {
-  '--mail <ADDRESS>': "send mail, through the system's sendmail unless --smtp is given",
+  '--mail <ADDRESS>': repeated("send mail, through the system's sendmail unless --smtp is given"),
   '--smtp <SERVER>': 'the mail server, as [USER@]HOST[:PORT]; the default port is 587',
   '--smtp-password-file <FILE>': "read the user's password from this file instead of asking",
   '--smtp-security <MODE>': {
@@ -17,6 +19,8 @@ export const MAIL = {
   '--smtp-helo <NAME>': "the name in the greeting; by default this machine's full name, or else its address",
   '--mail-from <ADDRESS>': 'the sender, with --smtp; by default the user, or else the recipient',
 } as const;
+
+type SmtpOptions = Omit<Given<typeof MAIL>, 'mail'>;
 
 const SUBMISSION_PORT = 587;
 const TLS_PORT = 465;
@@ -50,7 +54,7 @@ export function parseSmtpServer(text: string, security?: SmtpServer['security'])
 }
 
 /** @throws OperatingError EINVAL */
-export async function smtpOf(context: KeyContext, given: Given<typeof MAIL>): Promise<SmtpServer | undefined> {
+export async function smtpOf(context: KeyContext, given: SmtpOptions): Promise<SmtpServer | undefined> {
   const { smtp, smtpPasswordFile: file, smtpSecurity, smtpHelo: helo, mailFrom: from } = given;
   if (smtp === undefined) {
     if ((file ?? smtpSecurity ?? helo ?? from) !== undefined) refuse('EINVAL', 'this option needs --smtp');
@@ -63,5 +67,27 @@ export async function smtpOf(context: KeyContext, given: Given<typeof MAIL>): Pr
     from,
     helo,
     password: hasAccount ? await readPassword(context, file, '--smtp-password-file', 'once') : undefined,
+  };
+}
+
+/** Returns undefined if no option concerns the mail server. @throws OperatingError EINVAL */
+export async function smtpChangeOf(
+  context: KeyContext,
+  given: SmtpOptions,
+  unset: readonly string[] | undefined,
+): Promise<ReceiverChange['smtp']> {
+  const { smtp, smtpPasswordFile: file, smtpSecurity, smtpHelo, mailFrom } = given;
+  const removed = unsetKeys(['smtp', 'smtpPasswordFile', 'smtpHelo', 'mailFrom'], given, unset);
+  const isNamed = (smtp ?? file ?? smtpSecurity ?? smtpHelo ?? mailFrom) !== undefined;
+  if (removed.includes('smtp')) return isNamed ? refuse('EINVAL', 'this option needs --smtp') : null;
+  if (!isNamed && removed.length === 0) return undefined;
+
+  const password = file === undefined ? undefined : await readPassword(context, file, '--smtp-password-file', 'once');
+  return {
+    server: smtp === undefined ? undefined : parseSmtpServer(smtp, smtpSecurity),
+    security: smtpSecurity ?? (/^\s*smtps:/i.test(smtp ?? '') ? 'tls' : undefined),
+    password: removed.includes('smtpPasswordFile') ? null : password,
+    helo: removed.includes('smtpHelo') ? null : smtpHelo,
+    from: removed.includes('mailFrom') ? null : mailFrom,
   };
 }

@@ -6,11 +6,13 @@ import type { LockReport } from '../../../admin/locks/operations.js';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
+import { encodeName } from '../../../base/printable.js';
 import { formatMoment, parseEnd } from '../../../base/values/moment.js';
 import type { LockStep } from '../../../engine/objects/locks/locker.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
-import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
+import { poolPath } from '../../shared/parameters.js';
+import { withPath, ON_POOL, spelledHere } from '../../shared/path-on-pool.js';
 import { nowMs, formatLockEnd } from '../../shared/values.js';
 
 type SetRequest = Extract<ControlRequest, { verb: 'lock-set' }>;
@@ -24,7 +26,7 @@ export const lock = remoteCommand('lock', 'protect a file or a tree from any cha
   span: 'found',
   takes: {
     ...ON_POOL,
-    '<PATH>': 'a file or directory on a mounted pool or in POOL',
+    '<PATH>': poolPath('a file or directory on a mounted pool or in POOL'),
     '--until <TIME>': 'retain it until this time, in governance mode',
     '--compliance': 'with --until: use compliance mode, which cannot be undone',
     '--clear': { about: 'remove the retention', conflicts: ['until', 'compliance'] },
@@ -93,7 +95,8 @@ until the end. A legal hold lasts until it is turned off.`,
 /** Returns the directory and the name that `path` leads to. A file with several names is recorded under this one. */
 async function nameOf(path: string): Promise<SetRequest['name']> {
   try {
-    const bytes = await realpath(path, { encoding: 'buffer' });
+    const spelled = await spelledHere(path);
+    const bytes = await realpath(encodeName(spelled), { encoding: 'buffer' });
     const real = bytes.toString('latin1');
     const { ino } = await stat(Buffer.from(dirname(real), 'latin1'));
     // The directory above the mount's root belongs to another file system, whose numbers may be of any size.

@@ -9,14 +9,29 @@ import { invalid, parseOwnerId, type Given } from '../../shared/parameters.js';
 const HOLDER = { replacesPath: true, span: 'first' } as const;
 
 export const HOLDERS = {
-  '--bucket <BUCKET>': { about: 'a bucket of POOL, in place of DIR', ...HOLDER, conflicts: ['user', 'uid', 'gid'] },
-  '--user <USER>': { about: 'an S3 user of POOL', ...HOLDER, conflicts: ['uid', 'gid'] },
+  '--bucket <BUCKET>': {
+    about: 'a bucket of POOL, in place of DIR; may be repeated',
+    repetition: 'each',
+    ...HOLDER,
+    conflicts: ['user', 'uid', 'gid'],
+  },
+  '--user <USER>': {
+    about: 'an S3 user of POOL; may be repeated',
+    repetition: 'each',
+    ...HOLDER,
+    conflicts: ['uid', 'gid'],
+  },
   '--uid <UID>': {
-    about: 'the owner of files in POOL: a number, or the name of a Unix user',
+    about: 'the owner of files in POOL: a number, or the name of a Unix user; may be repeated',
+    repetition: 'each',
     ...HOLDER,
     conflicts: ['gid'],
   },
-  '--gid <GID>': { about: 'the group of files in POOL: a number, or the name of a Unix group', ...HOLDER },
+  '--gid <GID>': {
+    about: 'the group of files in POOL: a number, or the name of a Unix group; may be repeated',
+    repetition: 'each',
+    ...HOLDER,
+  },
 } as const;
 
 export interface Holder {

@@ -16,7 +16,7 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { allPools } from '../../shared/health.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { invalid } from '../../shared/parameters.js';
+import { invalid, poolPath } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { withPool } from '../../shared/with-pool.js';
 import { HOLDERS, holderOf, type Holder } from './quota-holders.js';
@@ -39,7 +39,7 @@ interface Limits {
   readonly inodes: number | null | undefined;
 }
 
-const DIR = { '[DIR]': 'a directory on a mounted pool or in POOL' } as const;
+const DIR = { '[DIR]': poolPath('a directory on a mounted pool or in POOL') } as const;
 
 export const quota = noun(
   'quota',
@@ -119,7 +119,7 @@ hard link from one quota into another also fails with EXDEV.`,
     'show the quotas of the directories around a path, innermost first, or that of a bucket or an owner',
     {
       span: 'found',
-      takes: { ...ON_POOL, '[DIR]': 'a directory or file on a mounted pool or in POOL', ...HOLDERS },
+      takes: { ...ON_POOL, '[DIR]': poolPath('a directory or file on a mounted pool or in POOL'), ...HOLDERS },
       examples: ['/srv/photos/raw', 'photos --user ann'],
     },
   ).action(async ({ context, output }, { pool, dir = '', ...given }) => {

@@ -9,6 +9,7 @@ import { plural } from '../../../base/plural.js';
 import { remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
+import { forEach } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { shellWord } from '../../shared/shell-word.js';
 import { counterpart } from './counterpart.js';
@@ -27,7 +28,7 @@ export const rollback = remoteCommand(
     takes: {
       '<POOL>': 'the pool',
       '<SNAPSHOT>': 'the snapshot',
-      '--path <DIR>': 'roll back only this directory; the default is the entire pool',
+      '--path <DIR>': { ...forEach('roll back only this directory; the default is the entire pool'), inPool: true },
       '-y, --yes': 'do not ask',
     },
     help: `

@@ -27,7 +27,7 @@ import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { parseUntil, invalid } from '../../shared/parameters.js';
+import { parseUntil, invalid, poolPath } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { scheduleText } from '../reports.js';
 import { formatTime, nowSeconds, present } from '../../shared/values.js';
@@ -115,8 +115,8 @@ hard links has a line for each name.`,
     span: 'found',
     takes: {
       ...SNAPSHOT,
-      '<PATH>': 'the file or directory to restore',
-      '--to <PATH>': 'the path that it gets in the pool; the default is its old one',
+      '<PATH>': poolPath('the file or directory to restore'),
+      '--to <PATH>': poolPath('the path that it gets in the pool; the default is its old one'),
       '--old-permissions': 'restore owners, modes, ACLs and policies even if they grant more than the present ones',
     },
     help: `

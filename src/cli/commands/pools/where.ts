@@ -8,6 +8,7 @@ import { compressionRatio, formatCompressed } from '../../../base/values/compres
 import { formatBytes } from '../../../base/values/size.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
+import { poolPath } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 
 /** The number of blobs in the table. --json lists all of them. */
@@ -17,7 +18,7 @@ export const where = remoteCommand('where', 'show which disks a file is on, shar
   span: 'found',
   takes: {
     ...ON_POOL,
-    '<FILE>': 'a file on a mounted pool or in POOL',
+    '<FILE>': poolPath('a file on a mounted pool or in POOL'),
     '--json': 'print all blobs as JSON with stable field names',
   },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],

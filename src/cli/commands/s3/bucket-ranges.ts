@@ -4,7 +4,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
-import { invalid, POOL } from '../../shared/parameters.js';
+import { invalid, POOL, onlyOne } from '../../shared/parameters.js';
 
 const POLL_MS = 250;
 /** These failures end when a leader or etcd returns. */
@@ -91,7 +91,7 @@ export const rangeCommands = [
     takes: {
       ...TAKES,
       '--to <PARTITION>': { about: 'the number of the partition', parse: parsePartition, required: true },
-      '--at <KEY>': 'move only the range that holds this key',
+      '--at <KEY>': onlyOne('move only the range that holds this key'),
     },
     help: `
 Only rows of the index move, and no data. S3 keeps working meanwhile, but mounts
@@ -104,7 +104,7 @@ an unfinished one. Moving a split bucket joins its ranges.`,
   remoteCommand('split', "give some of a bucket's keys to another partition of a cluster", {
     takes: {
       ...TAKES,
-      '--at <KEY>': 'move the keys from this one to the end of its range (default: half of the largest range)',
+      '--at <KEY>': onlyOne('move the keys from this one to the end of its range (default: half of the largest range)'),
       '--to <PARTITION>': { about: 'the partition that gets them (default: the emptiest)', parse: parsePartition },
     },
     help: `

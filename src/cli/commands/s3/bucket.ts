@@ -9,13 +9,15 @@ import { allPages } from '../../../admin/paging.js';
 import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
+import { encodeName } from '../../../base/printable.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../../engine/namespace/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { POOL, parseOwnerId, invalid, type Given } from '../../shared/parameters.js';
+import { POOL, parseOwnerId, invalid, type Given, onlyOne } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
+import { warnIfUnreadable } from '../../shared/single-changes.js';
 import { uploadsText } from '../reports.js';
 import { formatNames, noneYet, formatDay } from '../../shared/values.js';
 import { rangeCommands, rangeLines } from './bucket-ranges.js';
@@ -35,7 +37,8 @@ const VERSIONING = {
     about: 'lock each new version for this long, such as 30d or 7y',
     parse: parsePeriod,
   },
-  '--compliance': 'with --retention: lock in compliance mode, which no user can lift (default: governance mode)',
+  '--compliance':
+    'with --retention: lock in compliance mode, which no user can lift; a bucket begins in governance mode',
   '--bypass <USERS>': {
     about: 'the users who may weaken locks (default: admins, if this command enables Object Lock)',
     choices: BYPASS_CHOICES,
@@ -48,7 +51,7 @@ export const bucket = noun('bucket', 'manage the buckets of the S3 API', {
   remoteCommand('create', 'create a bucket, or publish an existing directory as one', {
     takes: {
       ...BUCKET,
-      '--path <DIR>': 'publish this directory of the pool',
+      '--path <DIR>': { ...onlyOne('publish this directory of the pool'), inPool: true },
       '--owner <USER>': 'the user who owns the bucket (default: none)',
       '--uid <NUMBER>': {
         about: 'the owner of all files stored in it (default: the uid of the user who stores them)',
@@ -91,7 +94,10 @@ Buckets cannot be nested.`,
       '--no-private': "switch the bucket's Block Public Access off",
       '--acls': 'apply ACLs, also in a bucket from MinIO',
       '--no-acls': 'ignore all ACLs, as MinIO does',
+      '--uid <NUMBER>': { about: 'the owner of all files that are stored in it from now on', parse: parseOwnerId },
+      '--gid <NUMBER>': { about: 'the group of those files', parse: parseOwnerId },
       ...VERSIONING,
+      '--governance': { about: 'with --retention: return from compliance mode', conflicts: ['compliance'] },
       '--suspend-versioning': {
         about: 'make no further versions; the existing ones stay',
         conflicts: ['versioning', 'objectLock'],
@@ -108,33 +114,55 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
       'photos backups --private --no-policy',
       'photos backups --object-lock --retention 90d --compliance',
     ],
-  }).action(async ({ output, ask, usage }, { bucket: name, private: isPrivate, acls, ...given }) => {
-    const versioning = versioningOf(given);
-    const owner = typeof given.owner === 'boolean' ? null : given.owner;
-    let policy: string | null | undefined;
-    if (typeof given.policy === 'string') policy = await readDocument(given.policy);
-    else if (given.policy === false) policy = null;
-    if ([versioning, owner, policy, isPrivate, acls].every((each) => each === undefined)) {
-      usage('give an option to change, such as --versioning');
-    }
+  }).action(
+    async ({ context, output, pool, open, usage }, { bucket: name, private: isPrivate, acls, uid, gid, ...given }) => {
+      if (given.governance && !given.retention) {
+        refuse('EINVAL', '--governance needs a period', 'Add one, as in --retention 30d.');
+      }
+      const versioning = versioningOf(given);
+      const owner = typeof given.owner === 'boolean' ? null : given.owner;
+      let policy: string | null | undefined;
+      if (typeof given.policy === 'string') policy = await readDocument(given.policy);
+      else if (given.policy === false) policy = null;
+      if ([versioning, owner, policy, isPrivate, acls, uid, gid].every((each) => each === undefined)) {
+        usage('give an option to change, such as --versioning');
+      }
 
-    const changed = await ask({ verb: 'bucket-set', name, owner, versioning, policy, private: isPrivate, acls });
-    if (owner !== undefined) {
-      const ownerText = owner === null ? 'no user' : `user "${owner}"`;
-      output.line(`Bucket "${name}" belongs to ${ownerText}.`);
-    }
-    if (policy !== undefined) {
-      output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
-    }
-    if (isPrivate !== undefined) {
-      output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
-    }
-    if (acls !== undefined) {
-      output.line(acls ? 'ACLs apply, including those that were stored earlier.' : 'ACLs are ignored.');
-    }
-    if (policy !== undefined || isPrivate !== undefined || acls !== undefined) output.line(EXPOSURES[changed.public]);
-    if (versioning !== undefined) printVersioning(output, changed);
-  }),
+      const changed = await open(async (client) => {
+        const keepsMode = Boolean(given.retention) && !given.compliance && !given.governance;
+        const isCompliance = keepsMode && (await hasComplianceMode(context, client, name));
+        const wanted = isCompliance ? versioningOf({ ...given, compliance: true }) : versioning;
+        return client.request({
+          verb: 'bucket-set',
+          name,
+          owner,
+          versioning: wanted,
+          policy,
+          private: isPrivate,
+          acls,
+          uid,
+          gid,
+        });
+      });
+      output.result({ pool, ...changed });
+      if ((uid ?? gid) !== undefined) output.line(`New files in it belong to ${changed.uid}:${changed.gid}.`);
+      if (owner !== undefined) {
+        const ownerText = owner === null ? 'no user' : `user "${owner}"`;
+        output.line(`Bucket "${name}" belongs to ${ownerText}.`);
+      }
+      if (policy !== undefined) {
+        output.line(`${policy === null ? 'Removed' : 'Stored'} the policy of bucket "${changed.bucket}".`);
+      }
+      if (isPrivate !== undefined) {
+        output.line(`The bucket's Block Public Access is ${isPrivate ? 'on, and its ACL is private' : 'off'}.`);
+      }
+      if (acls !== undefined) {
+        output.line(acls ? 'ACLs apply, including those that were stored earlier.' : 'ACLs are ignored.');
+      }
+      if (policy !== undefined || isPrivate !== undefined || acls !== undefined) output.line(EXPOSURES[changed.public]);
+      if (versioning !== undefined) printVersioning(output, changed);
+    },
+  ),
   remoteCommand('show', "show a bucket's policy, ACL, ownership, Block Public Access and uploads", {
     takes: BUCKET,
     examples: ['photos backups'],
@@ -191,6 +219,11 @@ multipart uploads are aborted.`,
   }),
 ]);
 
+async function hasComplianceMode(session: Session, client: Client, name: string): Promise<boolean> {
+  const found = await client.request({ verb: 'bucket-show', name }).catch(warnIfUnreadable(session));
+  return found?.object_lock?.default_retention?.mode === 'compliance';
+}
+
 /** Returns the inode number of a directory in the pool's mount, or else a path from the root of the pool. */
 async function locate({ context, pool, remote }: Session, client: Client, path: string): Promise<number | string> {
   // An unset shell variable must not publish the whole pool.
@@ -198,7 +231,9 @@ async function locate({ context, pool, remote }: Session, client: Client, path: 
   const status = remote ? undefined : await requestStatus(client);
   const mountpoint = status?.mountpoint ?? null;
   if (mountpoint !== null) {
-    const [found, root] = await Promise.all([path, mountpoint].map((each) => stat(each).catch(ignoreFailure)));
+    const [found, root] = await Promise.all(
+      [path, mountpoint].map((each) => stat(encodeName(each)).catch(ignoreFailure)),
+    );
     if (found !== undefined && found.dev === root?.dev) return found.ino;
   }
 
@@ -225,7 +260,7 @@ function rowOf(report: BucketReport): Cell[] {
 }
 
 /** Returns null for "none". */
-function parsePeriod(text: string, option: string): { count: number; unit: 'days' | 'years' } | null {
+export function parsePeriod(text: string, option: string): { count: number; unit: 'days' | 'years' } | null {
   if (/^(none|off)$/i.test(text.trim())) return null;
   // A number without a unit would count seconds.
   const days = /[a-z]/i.test(text) ? (parseDuration(text) ?? NaN) / DAY_MS : NaN;

@@ -17,10 +17,11 @@ import {
   type LifecycleReport,
   type LifecycleTotals,
 } from '../../../pool/lifecycle/lifecycle-report.js';
-import { noun, remoteCommand } from '../../shared/command.js';
+import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
-import { repeated, type Given, POOL, invalid } from '../../shared/parameters.js';
+import { repeated, type Given, POOL, invalid, forEach, onlyOne } from '../../shared/parameters.js';
+import { changedOptions, replacedOptions, ruleName, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
 
@@ -74,11 +75,15 @@ export const lifecycle = noun('lifecycle', 'expire objects, or change their stor
       '[RULE]': 'the name of the rule',
       '--file <FILE>': 'replace all rules by those in a JSON document; - is standard input',
       ...RULE,
+      '--prefix <PREFIX>': forEach(RULE['--prefix <PREFIX>']),
       ...DRY_RUN,
     },
     help: `
 With RULE, the options describe one rule, which is added or replaces the rule of
-that name. With --file, all rules are replaced by a document in the JSON of
+that name. It keeps that rule's filters and --keep-noncurrent unless you name
+them. Each further --prefix gets a rule of its own, named RULE-PREFIX.
+
+With --file, all rules are replaced by a document in the JSON of
 "aws s3api put-bucket-lifecycle-configuration".
 
 Rules also apply to files that are written through the mount, and to those that
@@ -89,12 +94,47 @@ exist already. They take effect within a minute: try --dry-run first.`,
       'photos site cold --transition 30d:ARCHIVE',
       'photos site --file rules.json',
     ],
-  }).action(async ({ output, ask, read }, { bucket, rule, file, ...given }) => {
+  }).action(async (session, { bucket, rule, file, ...given }) => {
     const dryRun = dryRunOf(given);
-    const change = await documentOf(rule, file, given);
-    if (dryRun === undefined) printRules(output, await ask({ verb: 'lifecycle-set', bucket, ...change }));
-    else await read((client) => run(output, client, bucket, { ...dryRun, ...change }));
+    const describesRule = Object.keys(optionsOf(undefined)).some((key) => key in given);
+    if (file === undefined && rule) {
+      const id = ruleName(session, rule, given.prefix);
+      return store(session, bucket, dryRun, (rules) => replacing(rules, id, given));
+    }
+    if (file === undefined || rule !== undefined || describesRule) {
+      refuse(
+        'EINVAL',
+        'give either the name of a rule with its options, or --file',
+        'For example: ostraka lifecycle set POOL BUCKET old-logs --prefix logs/ --expire 90d',
+      );
+    }
+    // Indentation is not stored, so a document may be larger than the settings.
+    const document = await readDocument(file, 'lifecycle configuration', 2 * BUCKET_SETTINGS_BYTES_MAX);
+    return store(session, bucket, dryRun, () => ({ document, merge: false, warnings: [] }));
   }),
+  remoteCommand('change', 'change some options of a rule, and keep the others', {
+    takes: {
+      ...POOL,
+      '<BUCKET>': 'the bucket',
+      '<RULE>': 'the name of the rule',
+      ...RULE,
+      '--prefix <PREFIX>': onlyOne(RULE['--prefix <PREFIX>']),
+      ...UNSET,
+      ...DRY_RUN,
+    },
+    help: 'The values of an option that may be repeated replace its earlier ones.',
+    examples: ['photos site logs --expire 30d --dry-run', 'photos site logs --unset disabled'],
+  }).action((session, { bucket, rule: id, ...given }) =>
+    store(session, bucket, dryRunOf(given), (rules) => {
+      const old = rules.find(({ ID }) => ID === id) ?? refuse('ENOENT', `the bucket has no lifecycle rule "${id}"`);
+      const earlier = optionsOf(old);
+      const options = changedOptions(session, earlier, given, given.unset);
+      const rule = ruleOf(id, options);
+      if (options.transitionNoncurrent !== earlier.transitionNoncurrent) return merging(rule, []);
+      // A document can say more about these than the option.
+      return merging({ ...rule, NoncurrentVersionTransitions: old.NoncurrentVersionTransitions }, []);
+    }),
+  ),
   remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
     takes: { ...POOL, '<BUCKET>': 'the bucket', '[RULE]': 'the name of the rule', '--all': 'remove all rules' },
     examples: ['photos backups old-logs', 'photos backups --all'],
@@ -143,22 +183,51 @@ function dryRunOf({ dryRun, at }: Given<typeof DRY_RUN>): DryRun {
   return { atMs: at === undefined ? undefined : parseEnd(at, nowMs()) };
 }
 
-async function documentOf(
-  id: string | undefined,
-  file: string | undefined,
-  given: RuleArguments,
-): Promise<{ document: string; merge: boolean }> {
-  const describesRule = Object.keys(given).some(
-    (name) => !['pool', 'dryRun', 'at', 'json', 'keyFile', 'endpoint'].includes(name),
-  );
-  if (file === undefined && id) return { document: JSON.stringify({ Rules: [ruleOf(id, given)] }), merge: true };
-  if (file === undefined || id !== undefined || describesRule) {
-    throw new OperatingError('EINVAL', 'give either the name of a rule with its options, or --file', {
-      hint: 'For example: ostraka lifecycle set POOL BUCKET old-logs --prefix logs/ --expire 90d',
-    });
-  }
-  // Indentation is not stored, so a document may be larger than the settings.
-  return { document: await readDocument(file, 'lifecycle configuration', 2 * BUCKET_SETTINGS_BYTES_MAX), merge: false };
+interface Change {
+  readonly document: string;
+  readonly merge: boolean;
+  readonly warnings: readonly string[];
+}
+
+const merging = (rule: Rule, warnings: readonly string[]): Change => ({
+  document: JSON.stringify({ Rules: [rule] }),
+  merge: true,
+  warnings,
+});
+
+/** Without its filters, a rule would delete more than before. */
+function replacing(rules: readonly Rule[], id: string, given: RuleArguments): Change {
+  const old = rules.find(({ ID }) => ID === id);
+  const protections: (keyof RuleArguments)[] = ['prefix', 'tag', 'largerThan', 'smallerThan'];
+  // Alone, that option removes versions.
+  if (given.expireNoncurrent !== undefined) protections.push('keepNoncurrent');
+  const { options, warnings } = replacedOptions(optionsOf(old), given, protections, 'ostraka lifecycle change');
+  return merging(ruleOf(id, options), warnings);
+}
+
+function store(
+  session: Session,
+  bucket: string,
+  dryRun: DryRun,
+  changeOf: (rules: readonly Rule[]) => Change,
+): Promise<void> {
+  const { output, pool } = session;
+  const work = async (client: Client): Promise<void> => {
+    const before = await client.request({ verb: 'lifecycle-show', bucket }).catch(warnIfUnreadable(session));
+    const earlier = before?.rules ?? [];
+    const { warnings, ...change } = changeOf(earlier);
+    if (dryRun !== undefined) {
+      output.warnings(warnings);
+      return run(output, client, bucket, { ...dryRun, ...change });
+    }
+    const report = await client.request({ verb: 'lifecycle-set', bucket, ...change });
+    const gone = earlier.map(({ ID }) => ID).filter((id) => !report.rules.some(({ ID }) => ID === id));
+    const all = present(...warnings, gone.length > 0 && `these earlier rules were dropped: ${gone.join(', ')}.`);
+    output.warnings(all);
+    printRules(output, report);
+    output.result({ pool, ...report, warnings: all });
+  };
+  return dryRun === undefined ? session.open(work) : session.read(work);
 }
 
 async function bucketsOf(client: Client, bucket: string | undefined): Promise<readonly string[]> {
@@ -315,6 +384,30 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
     ),
     AbortIncompleteMultipartUpload:
       abortUploads === undefined ? undefined : { DaysAfterInitiation: daysOf('--abort-uploads', abortUploads) },
+  };
+}
+
+/** The inverse of `ruleOf`. */
+function optionsOf(rule: Rule | undefined): RuleArguments {
+  const filter = rule && filterOf(rule);
+  const older = rule?.NoncurrentVersionExpiration;
+  const age = (days: number | undefined): string | undefined => (days === undefined ? undefined : `${days}d`);
+  const moment = ({ Days, Date }: Moment = {}): string | undefined => Date?.slice(0, 10) ?? age(Days);
+  return {
+    expire: moment(rule?.Expiration),
+    prefix: filter?.prefix || undefined,
+    tag: filter?.tags.length ? filter.tags.map(({ Key, Value }) => `${Key}=${Value}`) : undefined,
+    largerThan: filter?.above?.toString(),
+    smallerThan: filter?.below?.toString(),
+    transition: rule?.Transitions?.map((move) => `${moment(move)}:${move.StorageClass}`),
+    expireNoncurrent: age(older?.NoncurrentDays),
+    transitionNoncurrent: rule?.NoncurrentVersionTransitions?.map(
+      (move) => `${move.NoncurrentDays ?? 0}d:${move.StorageClass}`,
+    ),
+    keepNoncurrent: older?.NewerNoncurrentVersions?.toString(),
+    expireMarkers: rule?.Expiration?.ExpiredObjectDeleteMarker || undefined,
+    abortUploads: age(rule?.AbortIncompleteMultipartUpload?.DaysAfterInitiation),
+    disabled: rule?.Status === 'Disabled' || undefined,
   };
 }
 

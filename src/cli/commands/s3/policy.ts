@@ -5,7 +5,7 @@ import { allPages } from '../../../admin/paging.js';
 import { type Declared, remoteCommand, noun } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Cell } from '../../shared/output.js';
-import { POOL, repeated, names, splitNames } from '../../shared/parameters.js';
+import { POOL, repeated, names, splitNames, forEach } from '../../shared/parameters.js';
 import { noneYet } from '../../shared/values.js';
 import { readDocument } from './document.js';
 
@@ -78,8 +78,12 @@ users, groups and roles that it is attached to go to standard error.`,
       ...POOL,
       '<ACTION>': 'an action as a policy names it, such as s3:GetObject',
       '[RESOURCE]': 's3://BUCKET/KEY, BUCKET/KEY, a bucket, a role or an ARN',
-      '--user <USER>': { about: 'the request is signed by this user', conflicts: ['role', 'sessionName'] },
-      '--role <ROLE>': 'it is signed by a session of this role',
+      '--user <USER>': {
+        about: 'the request is signed by this user; may be repeated',
+        repetition: 'each',
+        conflicts: ['role', 'sessionName'],
+      },
+      '--role <ROLE>': forEach('it is signed by a session of this role'),
       '--anonymous': { about: 'it is not signed', conflicts: ['user', 'role', 'sessionName', 'sessionPolicy'] },
       '--session-name <SESSION>': "the name of the role's session (default: test)",
       '--session-policy <FILE>': 'it has temporary credentials with this policy',

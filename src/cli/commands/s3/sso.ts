@@ -127,7 +127,14 @@ redirect URI.`,
     const settings = await settingsOf(given);
     await open(async (client) => {
       const added = await client.request({ verb: 'sso-add', name, issuer, clientId, ...settings });
-      const report = adminGroups === undefined ? added : await client.request({ verb: 'sso-set', name, adminGroups });
+      const undo = async (thrown: unknown): Promise<never> => {
+        await client.request({ verb: 'sso-remove', name }).catch(() => {
+          output.warning('the provider was added without --admin-group. "ostraka sso set" can add that.');
+        });
+        throw thrown;
+      };
+      const report =
+        adminGroups === undefined ? added : await client.request({ verb: 'sso-set', name, adminGroups }).catch(undo);
       output.result({ pool, ...report });
       printProvider(output, report);
       const failed = (thrown: unknown): { warnings: string[] } => {

@@ -8,7 +8,7 @@ import { parseDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/readable.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
-import { POOL, invalid } from '../../shared/parameters.js';
+import { POOL, invalid, forEach } from '../../shared/parameters.js';
 import { nowSeconds, formatTime } from '../../shared/values.js';
 
 export const upload = noun('upload', 'list and abort unfinished multipart uploads', { examples: ['list photos'] }).of([
@@ -16,7 +16,7 @@ export const upload = noun('upload', 'list and abort unfinished multipart upload
     takes: {
       ...POOL,
       '[BUCKET]': 'the bucket (default: all buckets)',
-      '--prefix <PREFIX>': 'only the uploads whose keys begin with this',
+      '--prefix <PREFIX>': forEach('only the uploads whose keys begin with this'),
     },
     help: `
 The parts of an unfinished upload take space and count in quotas, although no
@@ -42,7 +42,7 @@ listing of objects shows them. The setting upload-expiry aborts idle uploads.`,
       ...POOL,
       '<BUCKET>': 'the bucket',
       '[ID]': 'the id that "ostraka upload list" shows',
-      '--prefix <PREFIX>': 'only the uploads whose keys begin with this',
+      '--prefix <PREFIX>': forEach('only the uploads whose keys begin with this'),
       '--idle <DURATION>': { about: 'abort the uploads that have received no part for this long', parse: parseIdle },
       '--all': 'abort all uploads',
     },

@@ -19,7 +19,11 @@ export const versions = remoteCommand('versions', 'list or restore the versions 
     '<FILE>': 'a file or directory on a mounted pool or in POOL',
     '--restore <ID>': 'make a copy of this version the current one',
     '--to <PATH>': 'with --restore: write the version to this new file or into this directory, and leave FILE as it is',
-    '--delete <ID>': { about: 'delete this version or delete marker permanently', conflicts: ['restore'] },
+    '--delete <ID>': {
+      about: 'delete this version or delete marker permanently; may be repeated',
+      repetition: 'each',
+      conflicts: ['restore'],
+    },
     '--bypass-governance': 'with --delete: delete a version that is retained in governance mode',
   },
   help: `

@@ -5,26 +5,26 @@
 import { join, resolve } from 'node:path';
 import { poolStatus } from '../../../admin/client/pool-status.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { refuse, asOperatingError } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { parseKeep } from '../../../copies/backup/retention.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { ownUid } from '../../../pool/config/folders.js';
-import { readReceivers } from '../../../admin/monitoring/alerts/receivers.js';
+import { readReceivers, type Receiver } from '../../../admin/monitoring/alerts/receivers.js';
+import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import { fstabLinesOf } from '../../../pool/config/fstab.js';
 import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
 import type { Context } from '../../shared/context.js';
 import { refuseKey } from '../backups/places.js';
+import { parseSmtpServer } from '../monitoring/mail-options.js';
 import { LINGER_WARNING } from '../mounting/service-control.js';
-import { isOff, type Answers, type Present } from './setup-questions.js';
+import { isOff, type Answers, type Present, parseSnapshots } from './setup-questions.js';
 
 const BACKUP_NAME = 'daily';
 const BACKUP_KEEP = 'daily=30,monthly=12';
-/** The command that follows reports a destination that does not answer. */
 const PROBE_MS = 10_000;
 
 export interface Command {
@@ -116,48 +116,60 @@ async function mountStep(
 function snapshotStep({ name, snapshots }: Answers): Step {
   const title = 'Take snapshots';
   if (snapshots === undefined) return { title, commands: [] };
-  const counts = isOff(snapshots) ? undefined : parseKeep(snapshots);
+  const counts = isOff(snapshots) ? undefined : parseSnapshots(snapshots);
   if (counts === undefined) return { title, commands: [ostraka('snapshot', 'schedule', name, '--off')] };
 
-  const periods = PERIODS.filter((period) => counts[period] > 0);
+  const periods = PERIODS.filter((period) => counts[period] !== undefined);
   const words = periods.flatMap((period) => [`--${period}`, String(counts[period])]);
   return { title, commands: [ostraka('snapshot', 'schedule', name, ...words)] };
 }
 
-async function alertStep(context: Context, answers: Answers): Promise<Step> {
-  const { name, mail, smtp, smtpPasswordFile, smtpSecurity, smtpHelo, mailFrom, webhook, webhookFile } = answers;
-  const url = webhookFile === undefined ? webhook : await readPassword(context, webhookFile, '--webhook-file', 'once');
-  // The earlier receiver is removed first, so this must not fail later.
-  if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile))) {
-    refuse('ENOENT', `${smtpPasswordFile} does not exist`, 'Nothing was changed.');
-  }
-
-  // The receiver of a failed run may have the wrong password.
-  const receivers = await readReceivers(context.folders, name);
-  const earlier = receivers.filter(({ target }) => target === mail || target === url);
+/** A receiver that exists is changed only once a test message has arrived with the new options. */
+function mailCommands({ output }: Context, answers: Answers, receivers: readonly Receiver[]): Command[] {
+  const { name, mail = [], smtp, smtpPasswordFile, smtpSecurity, smtpHelo, mailFrom, usesSendmail } = answers;
   const server = [
     ...option('--smtp', smtp),
     ...option('--smtp-password-file', smtpPasswordFile),
     ...option('--smtp-security', smtpSecurity),
     ...option('--smtp-helo', smtpHelo),
+    ...option('--mail-from', mailFrom),
   ];
+  const hasUser = smtp !== undefined && parseSmtpServer(smtp).user !== undefined;
+  // The receiver of a failed run may have the wrong password.
+  const asksPassword = hasUser && smtpPasswordFile === undefined && output.interactive && answers.yes === undefined;
+  const change = asksPassword ? [...server, '--smtp-password-file', '-'] : server;
 
-  const added: Command[] = [];
-  if (mail !== undefined) {
-    added.push(ostraka('alert', 'add', name, '--mail', mail, ...server, ...option('--mail-from', mailFrom)));
+  const commands: Command[] = [];
+  const added: string[] = [];
+  for (const address of mail) {
+    const old = receivers.find(({ target }) => target === address);
+    const words = usesSendmail && old?.smtp !== undefined ? ['--unset', 'smtp'] : change;
+    if (old === undefined) added.push('--mail', address);
+    else if (words.length > 0) commands.push(ostraka('alert', 'set', name, String(old.id), ...words, '--test'));
   }
-  if (url !== undefined) {
-    const file = webhookFile ?? '-';
+  if (added.length > 0) commands.push(ostraka('alert', 'add', name, ...added, ...server));
+  return commands;
+}
+
+async function alertStep(context: Context, answers: Answers): Promise<Step> {
+  const { name, mail, smtpPasswordFile, webhook, webhookFile } = answers;
+  if (smtpPasswordFile !== undefined && smtpPasswordFile !== '-' && !(await exists(smtpPasswordFile))) {
+    refuse('ENOENT', `${smtpPasswordFile} does not exist`, 'Nothing was changed.');
+  }
+  const filesByUrl = new Map(webhook === undefined ? [] : [[webhook, '-']]);
+  for (const file of webhookFile ?? []) {
+    filesByUrl.set(await readPassword(context, file, '--webhook-file', 'once'), file);
+  }
+
+  const receivers = await readReceivers(context.folders, name);
+  const commands = mailCommands(context, answers, receivers);
+  for (const [url, file] of filesByUrl) {
+    if (receivers.some(({ target }) => target === url)) continue;
     const { words } = ostraka('alert', 'add', name, '--webhook-file', file);
-    added.push({ words, input: file === '-' ? url : undefined });
+    commands.push({ words, input: file === '-' ? url : undefined });
   }
-
-  const commands = [
-    ...earlier.map(({ id }) => ostraka('alert', 'remove', name, String(id))),
-    ...added,
-    ostraka('alert', 'test', name),
-  ];
-  return { title: 'Send alerts, and test them', commands: added.length === 0 ? [] : commands };
+  if (mail !== undefined || filesByUrl.size > 0) commands.push(ostraka('alert', 'test', name));
+  return { title: 'Send alerts, and test them', commands };
 }
 
 /** A new key would open nothing at an address that has a backup, and would pass for its key. */
@@ -166,7 +178,12 @@ async function keyForBackup(address: string, file: string): Promise<Command[]> {
   if (commands.length === 0) return [];
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, clock: systemClock, random: systemRandom, signal: AbortSignal.timeout(PROBE_MS) };
-  const repository = await findRepository(options).catch(ignoreFailure);
+  const repository = await findRepository(options).catch((thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    // `backup add` makes a missing directory, and explains what else is wrong with one.
+    if (isDirectoryAddress(address) && code !== 'EIO' && code !== 'EACCES') return undefined;
+    return refuse(code, `${address} cannot be examined: ${message}`, 'Nothing was changed, and no key was made.');
+  });
   if (repository?.header !== undefined) {
     refuse(
       'ENOKEY',
@@ -201,17 +218,10 @@ function consoleStep(
   { output }: Context,
   { name, existing, console: listen, consolePasswordFile: file, yes }: Answers,
 ): Step {
-  // The command replaces all options, so it repeats those that the console has.
-  const { tls, domains = [], trustedProxies = [] } = existing?.console ?? {};
-  const kept = [
-    ...option('--cert', tls?.cert),
-    ...option('--key', tls?.key),
-    ...domains.flatMap((domain) => ['--domain', domain]),
-    ...trustedProxies.flatMap((proxy) => ['--trusted-proxy', proxy]),
-  ];
+  const verb = existing?.console === undefined ? 'enable' : 'set';
   const asks = listen !== undefined && output.interactive && yes === undefined;
   const commands: Command[] = [];
-  if (listen !== undefined) commands.push(ostraka('console', 'enable', name, '--listen', listen, ...kept));
+  if (listen !== undefined) commands.push(ostraka('console', verb, name, '--listen', listen));
   if (asks || file !== undefined) {
     commands.push(ostraka('console', 'password', name, ...option('--password-file', file)));
   }

@@ -4,7 +4,7 @@ import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseCode } from '../../../base/values/code.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { parseKeep } from '../../../copies/backup/retention.js';
+import { parseCounts } from '../../../copies/backup/retention.js';
 import { DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
 import {
   checkPoolName,
@@ -17,10 +17,12 @@ import { settingKey } from '../../../pool/config/settings.js';
 import { checkTarget } from '../../../admin/monitoring/alerts/receivers.js';
 import { previewPool } from '../../../pool/offline/create-pool.js';
 import type { Context } from '../../shared/context.js';
-import type { Given } from '../../shared/parameters.js';
-import { formatSize } from '../../shared/values.js';
+import { formatSize, present } from '../../shared/values.js';
 import { MAIL, parseSmtpServer } from '../monitoring/mail-options.js';
 import { refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
+import type { Schedule } from '../../../pool/jobs/snapshot-schedule.js';
+import { onlyOne, type Given, repeated } from '../../shared/parameters.js';
+import { pathInAnswer, pathsInAnswer } from '../../shared/typed-paths.js';
 import { expandDirectories } from './server-pool.js';
 
 export const DEFAULT_SNAPSHOTS = 'hourly=24,daily=30,monthly=12';
@@ -34,11 +36,14 @@ export const SETUP_OPTIONS = {
   '--mount <DIR>': 'the mount point (default: /srv/NAME)',
   '--no-boot': 'mount the pool now, but install no systemd service',
   '--scrub <INTERVAL>': `how often all data is verified, or off (default: ${DEFAULT_SCRUB})`,
-  '--snapshots <COUNTS>': `the snapshots to keep, or off (default: ${DEFAULT_SNAPSHOTS})`,
+  '--snapshots <COUNTS>': {
+    ...repeated(`the snapshots to keep, or off (default: ${DEFAULT_SNAPSHOTS})`),
+    parse: (texts: string[]) => texts.join(),
+  },
   ...MAIL,
-  '--webhook-file <FILE>': 'send alerts to the URL in this file',
+  '--webhook-file <FILE>': repeated('send alerts to the URL in this file'),
   '--no-alert': 'send no alerts',
-  '--backup <ADDRESS>': 'back up daily to this directory, ssh:// or s3:// address',
+  '--backup <ADDRESS>': onlyOne('back up daily to this directory, ssh:// or s3:// address'),
   '--backup-key-file <FILE>': "the backup's key; a new one is written if the file does not exist",
   '--console <ADDRESS:PORT>': 'serve the web console here',
   '--console-password-file <FILE>': 'the password with which "admin" signs in to it',
@@ -50,6 +55,7 @@ export type Answers = Given<typeof SETUP_OPTIONS> & {
   readonly name: string;
   readonly existing: PoolDefinition | undefined;
   readonly mount: string;
+  readonly usesSendmail?: boolean;
   /** A URL that was typed. It is passed on through standard input. */
   readonly webhook?: string | undefined;
 };
@@ -62,22 +68,31 @@ type Settle = <T>(
   question: string,
   usual: string,
   check: (text: string) => T | Promise<T>,
+  read?: (answer: string) => string,
 ) => Promise<T>;
 
 function settler({ output }: Context, asks: boolean): Settle {
-  return async (given, question, usual, check) => {
+  return async (given, question, usual, check, read = (answer) => answer) => {
     if (given !== undefined || !asks) return check(given ?? usual);
     const prompt = usual === '' ? `${question}: ` : `${question} [${usual}]: `;
     for (;;) {
       const answer = await output.ask(prompt);
       if (answer === undefined) refuse('ECANCELED', 'nothing was changed');
       try {
-        return await check(answer || usual);
+        return await check(answer === '' ? usual : read(answer));
       } catch (thrown) {
         output.error(asOperatingError(thrown));
       }
     }
   };
+}
+
+/** Returns the counts that the text names. @throws OperatingError EINVAL */
+export function parseSnapshots(text: string): Partial<Schedule> {
+  return (
+    parseCounts([text]) ??
+    refuse('EINVAL', 'a schedule cannot keep all snapshots', `Give counts such as ${DEFAULT_SNAPSHOTS}.`)
+  );
 }
 
 function yesOrNo(text: string): boolean {
@@ -155,8 +170,10 @@ async function alertAnswers(
   const hasOtherReceiver = given.webhookFile !== undefined || !isNeeded;
   if (given.mail === undefined && hasOtherReceiver) return {};
 
+  const [first, ...others] = given.mail ?? [];
+  for (const other of others) checkTarget({ type: 'mail', target: other });
   const target = await settle(
-    given.mail,
+    first,
     'Where should alerts go? A mail address, the URL of a webhook, or "none"',
     '',
     (text) => {
@@ -175,11 +192,14 @@ async function alertAnswers(
   );
   if (target === undefined || /^https?:/i.test(target)) return { mail: undefined, webhook: target };
 
+  const mail = [...new Set([target, ...others])];
+  // The pool has a way to send alerts, and only an option changes it.
+  if (!isNeeded && given.smtp === undefined) return { mail };
   const question = 'The mail server, as [USER@]HOST[:PORT], or "sendmail" for that of this machine';
   const smtp = await settle(given.smtp, question, 'sendmail', (text) =>
     text === 'sendmail' ? undefined : checked(parseSmtpServer)(text),
   );
-  return { mail: target, smtp };
+  return { mail, smtp, usesSendmail: smtp === undefined };
 }
 
 /** What an existing pool has already. Setup leaves it alone unless an option is given. */
@@ -200,6 +220,11 @@ export async function answersOf(
   const name = await settle(given.new, 'The name of the pool', 'nas', checked(checkPoolName));
   const existing = await findDefinition(context.folders, name);
   if (existing !== undefined) checkExisting(existing, given);
+  if (existing !== undefined && given.code !== undefined) {
+    context.output.warning(
+      `--code has no effect on a pool that exists. "ostraka class define ${name} STANDARD" changes its code.`,
+    );
+  }
   const has = existing === undefined ? undefined : await inspect(existing);
 
   let disk: string[] = [];
@@ -208,29 +233,38 @@ export async function answersOf(
     const disksOf = (words: readonly string[]): Promise<string[]> => checkDisks(context, name, words, given.code);
     const question = 'Its disks: one empty directory on each, separated by spaces';
     if (given.disk) disk = await disksOf(given.disk);
-    else disk = await settle(undefined, question, '', (text) => disksOf(text.match(/\S+/g) ?? []));
+    else disk = await settle(undefined, question, '', (text) => disksOf(pathsInAnswer(text)));
     const givenAnswer = given.encrypt ? 'yes' : undefined;
     encrypt = await settle(givenAnswer, 'Encrypt it? That cannot be changed later', 'no', yesOrNo);
   }
 
-  const mount = await settle(given.mount, 'Its mount point', existing?.lastMountpoint ?? `/srv/${name}`, (text) =>
-    resolve(text),
+  const mount = await settle(
+    given.mount,
+    'Its mount point',
+    existing?.lastMountpoint ?? `/srv/${name}`,
+    (text) => resolve(text),
+    pathInAnswer,
   );
   const unlessPresent = <T>(option: string | undefined, isPresent: boolean | undefined, ask: () => Promise<T>) =>
     option === undefined && isPresent === true ? undefined : ask();
   const snapshots = await unlessPresent(given.snapshots, has?.snapshots, () =>
-    settle(given.snapshots, 'The snapshots to keep, or "off"', DEFAULT_SNAPSHOTS, checked(unlessOff(parseKeep))),
+    settle(given.snapshots, 'The snapshots to keep, or "off"', DEFAULT_SNAPSHOTS, checked(unlessOff(parseSnapshots))),
   );
   const scrub = given.scrub ?? (has?.scrub === true ? undefined : DEFAULT_SCRUB);
   if (scrub !== undefined) settingKey('scrub-interval').parse(scrub);
 
   const alert = await alertAnswers(settle, given, has?.alerts !== true);
+  const mailOption = given.smtpPasswordFile ?? given.smtpSecurity ?? given.smtpHelo ?? given.mailFrom;
+  if (alert.mail === undefined && mailOption !== undefined) {
+    refuse('EINVAL', 'the options of the mail server need --mail');
+  }
   const backup = await unlessPresent(given.backup, Boolean(has?.backups.length), () =>
     settle(
       given.backup,
       'Back up daily to a directory, an ssh:// or s3:// address, or "none"',
       'none',
       unlessOff(normaliseDestination),
+      pathInAnswer,
     ),
   );
   if (backup === undefined && given.backupKeyFile !== undefined) refuse('EINVAL', '--backup-key-file needs --backup');
@@ -239,6 +273,14 @@ export async function answersOf(
   const console = await unlessPresent(given.console, existing?.console !== undefined, () =>
     settle(given.console, 'The address of the web console, or "none"', usual, unlessOff(parseListen)),
   );
+  const stay = present(
+    !given.alert && has?.alerts === true && 'receivers of alerts',
+    isOff(given.backup ?? '') && Boolean(has?.backups.length) && 'backups',
+    isOff(given.console ?? '') && existing?.console !== undefined && 'console',
+  );
+  if (stay.length > 0) {
+    context.output.warning(`setup removes nothing, so the pool keeps its ${stay.join(' and its ')}.`);
+  }
   return {
     ...given,
     name,

@@ -1,17 +1,19 @@
 /** `ostraka target`: defines the servers to which notifications and replication go, and shows their backlogs. */
 import { resolve } from 'node:path';
-import type { ControlRequest } from '../../../admin/operations.js';
+import type { Client, ControlRequest } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { spanText } from '../../../admin/monitoring/api/copies-text.js';
 import { behindText, droppedText, refusedText, lacksText } from '../../../admin/monitoring/api/targets-text.js';
+import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import { BACKLOG_DEFAULT } from '../../../copies/targets/limits.js';
 import { warnOfReaders } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
-import { type Given, invalid, names, POOL } from '../../shared/parameters.js';
+import { type Given, invalid, names, POOL, onlyOne } from '../../shared/parameters.js';
 import { readSecretText } from '../../shared/saved-file.js';
+import { needsChange, UNSET, unsetKeys } from '../../shared/single-changes.js';
 import { formatNames, present } from '../../shared/values.js';
-import { ownCredentials } from '../backups/places.js';
+import { ownCredentials, NEW_CREDENTIALS, newCredentials } from '../backups/places.js';
 
 function parseCount(text: string, option: string): number {
   const digits = text.trim().replace(/[,_]/g, '');
@@ -20,53 +22,102 @@ function parseCount(text: string, option: string): number {
 
 const TARGET = { ...POOL, '<TARGET>': 'the name of the target' } as const;
 
-const ACCESS = {
-  '--webhook <URL>': 'post each event to this URL',
-  '--webhook-file <FILE>': 'read that URL from a file; - means standard input',
-  '--nats <URL>': 'publish each event to this NATS server',
-  '--s3 <ADDRESS>': "replicate to 's3://BUCKET/PREFIX?endpoint=URL'",
+const OPTIONS = {
+  '--webhook <URL>': onlyOne('post each event to this URL'),
+  '--webhook-file <FILE>': onlyOne('read that URL from a file; - means standard input'),
+  '--nats <URL>': onlyOne('publish each event to this NATS server'),
+  '--s3 <ADDRESS>': onlyOne("replicate to 's3://BUCKET/PREFIX?endpoint=URL'"),
   '--token-file <FILE>': "a webhook's bearer token; for NATS a token, USER:PASSWORD or credentials",
   '--ca <FILE>': 'the certificate authority of the webhook or of NATS',
   '--batch <COUNT>': { about: 'put up to this many events into one request to the webhook', parse: parseCount },
   '--subject <SUBJECT>': 'the NATS subject (default: ostraka.events)',
   '--jetstream': 'a NATS stream must confirm each event',
+  '--bucket <BUCKET,...>': names('allow only these buckets to use the target'),
+  '--backlog <COUNT>': {
+    about: `the most changes that wait for the target (default: ${BACKLOG_DEFAULT})`,
+    parse: parseCount,
+  },
 } as const;
 
-type AccessFields = Omit<ControlRequest<'target-add'>, 'verb' | 'name' | 'buckets' | 'backlog' | 'replace'>;
+const REMOVABLE = {
+  tokenFile: 'token',
+  ca: 'ca',
+  batch: 'batch',
+  subject: 'subject',
+  jetstream: 'jetstream',
+  credentials: 'credentials',
+  bucket: 'buckets',
+  backlog: 'backlog',
+} as const;
 
-async function accessOf(session: Session, given: Given<typeof ACCESS>): Promise<AccessFields> {
-  const { webhook, webhookFile, nats, s3, tokenFile, batch, subject, jetstream } = given;
-  if ([webhook, webhookFile, nats, s3].filter((each) => each !== undefined).length !== 1) {
-    refuse('EINVAL', 'give one of --webhook, --webhook-file, --nats and --s3');
-  }
-  const read = async (file: string | undefined, what: string): Promise<string | undefined> => {
-    if (file === undefined || file === '') return file;
-    await warnOfReaders(session, file);
-    return readSecretText(file, what);
-  };
-  const url = webhook ?? nats ?? s3 ?? (await read(webhookFile, 'the webhook file')) ?? '';
-  const credentials = s3 === undefined ? undefined : ownCredentials(session, s3);
+const refuseAddresses = (): never => refuse('EINVAL', 'give one of --webhook, --webhook-file, --nats and --s3');
+
+async function readSecret(session: Session, file: string | undefined, what: string): Promise<string | undefined> {
+  if (file === undefined || file === '') return file;
+  await warnOfReaders(session, file);
+  return readSecretText(file, what);
+}
+
+async function addressOf(
+  session: Session,
+  given: Given<typeof OPTIONS>,
+): Promise<Pick<ControlRequest<'target-add'>, 'kind' | 'url'> | undefined> {
+  const { webhook, webhookFile, nats, s3 } = given;
+  if ([webhook, webhookFile, nats, s3].filter((each) => each !== undefined).length > 1) refuseAddresses();
+  if (s3 !== undefined) return { kind: 's3', url: s3 };
+  if (nats !== undefined) return { kind: 'nats', url: nats };
+  const url = webhook ?? (await readSecret(session, webhookFile, 'the webhook file'));
+  return url === undefined ? undefined : { kind: 'webhook', url };
+}
+
+async function fieldsOf(session: Session, given: Given<typeof OPTIONS>, credentials: StoreCredentials | undefined) {
+  const { batch, subject, jetstream, bucket: buckets, backlog } = given;
   if (credentials?.sessionToken !== undefined) {
     session.output.warning('the keys in the environment are temporary, so the replication will fail once they expire.');
   }
-
   const ca = given.ca === undefined || session.remote ? given.ca : resolve(given.ca);
-  let kind: AccessFields['kind'] = 'webhook';
-  if (s3 !== undefined) kind = 's3';
-  else if (nats !== undefined) kind = 'nats';
-  return { kind, url, token: await read(tokenFile, 'the token file'), ca, batch, subject, jetstream, credentials };
+  const token = await readSecret(session, given.tokenFile, 'the token file');
+  return { token, ca, batch, subject, jetstream, credentials, buckets, backlog };
 }
+
+async function tryTarget({ output }: Session, client: Client, name: string, done: 'added' | 'changed'): Promise<void> {
+  try {
+    const { warnings } = await client.request({ verb: 'target-test', name, connectOnly: true });
+    output.warnings(warnings);
+  } catch (thrown) {
+    output.warning(`the target was ${done}, but its test failed: ${asOperatingError(thrown).message}`);
+  }
+}
+
+const set = remoteCommand('set', 'change some options of a target, and keep the others', {
+  takes: { ...TARGET, ...OPTIONS, ...NEW_CREDENTIALS, ...UNSET },
+  help: `
+The target keeps its backlog. The values of --bucket replace the earlier ones.
+"--unset credentials" makes the daemon use AWS's credentials file.`,
+  examples: ['photos indexer --token-file token', 'photos indexer --unset bucket'],
+}).action(async (session, given) => {
+  const { output, pool } = session;
+  const { target: name, unset } = given;
+  const credentials = given.newCredentials && newCredentials();
+  const keys = Object.keys(REMOVABLE) as (keyof typeof REMOVABLE)[];
+  const removed = unsetKeys(keys, { ...given, credentials }, unset).map((key) => [REMOVABLE[key], null] as const);
+  const address = await addressOf(session, given);
+  const fields = await fieldsOf(session, given, credentials);
+  const change = { ...address, ...fields, ...Object.fromEntries(removed) };
+  needsChange(session, change, '--bucket');
+  await session.open(async (client) => {
+    const report = await client.request({ verb: 'target-set', name, ...change });
+    await tryTarget(session, client, name, 'changed');
+    output.line(`Changed the target "${name}", which is ${report.address}.`);
+    output.result({ pool, ...report });
+  });
+});
 
 const add = remoteCommand('add', 'define a webhook, a NATS server or an S3 server as a target', {
   takes: {
     ...TARGET,
-    ...ACCESS,
-    '--bucket <BUCKET,...>': names('allow only these buckets to use the target'),
-    '--backlog <COUNT>': {
-      about: `the most changes that wait for the target (default: ${BACKLOG_DEFAULT})`,
-      parse: parseCount,
-    },
-    '--replace': 'change an existing target, and keep its backlog; give all its options again',
+    ...OPTIONS,
+    '--replace': 'replace an existing target, and keep its backlog; "target set" changes single options',
   },
   help: `
 A target receives nothing until a rule of a bucket names it. S3 clients name it
@@ -84,19 +135,17 @@ secret URL with --webhook-file.`,
   ],
 }).action(async (session, given) => {
   const { output, pool } = session;
-  const { target: name, bucket: buckets = [], backlog, replace = false } = given;
-  const access = await accessOf(session, given);
+  const { target: name, s3, replace = false } = given;
+  const address = (await addressOf(session, given)) ?? refuseAddresses();
+  const credentials = s3 === undefined ? undefined : ownCredentials(session, s3);
+  const fields = await fieldsOf(session, given, credentials);
   await session.open(async (client, { unmounted }) => {
-    const report = await client.request({ verb: 'target-add', name, ...access, buckets, backlog, replace });
-    try {
-      const { warnings } = await client.request({ verb: 'target-test', name, connectOnly: true });
-      output.warnings(warnings);
-    } catch (thrown) {
-      output.warning(`the target was added, but its test failed: ${asOperatingError(thrown).message}`);
-    }
+    const report = await client.request({ verb: 'target-add', name, ...address, ...fields, replace });
+    output.warnings(report.warnings ?? []);
+    await tryTarget(session, client, name, 'added');
     output.line(`Target "${name}" is ${report.address}. Its ARN is ${report.arn}.`);
     if (report.used_by.length === 0) {
-      const verb = access.kind === 's3' ? 'replication' : 'notification';
+      const verb = address.kind === 's3' ? 'replication' : 'notification';
       output.line(`Use it with: ostraka ${verb} add ${pool} BUCKET ${name}`);
     }
     if (unmounted) output.line('It receives changes only while the pool is mounted or served.');
@@ -108,6 +157,7 @@ export const target = noun('target', 'manage the servers that receive notificati
   examples: ['add photos indexer --webhook https://example.com/hook', 'list photos'],
 }).of([
   add,
+  set,
   remoteCommand('list', 'show the targets and their backlogs', { takes: POOL }).action(async ({ output, send }) => {
     const { items } = await send({ verb: 'target-list' });
     output.list(

@@ -14,6 +14,7 @@ import { count, flag, type Infer, integer, text, texts, uuid } from '../../../ba
 import type { Uuid } from '../../../base/data/ids.js';
 import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
 import type { Risk } from '../../../data/disk/s3/versioned-client.js';
+import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { Transfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../../engine/namespace/api/missing-files.js';
 import type { Incoming, Outgoing, ReadRange } from '../../../engine/namespace/api/mirrors.js';
@@ -181,7 +182,7 @@ export interface Repository {
    * entry alone.
    * @throws OperatingError ENOENT or ENOTDIR for the path
    */
-  outgoing(point: Point, path?: readonly string[]): Promise<Outgoing>;
+  outgoing(point: Point, path?: readonly string[], included?: Included): Promise<Outgoing>;
   /** Returns undefined unless the point with this number has the file, and all of the range can be read. */
   readFile(point: number, file: MissingFile): Promise<FileRange | undefined>;
   accounts(point: Point): Promise<Buffer | undefined>;

@@ -189,7 +189,8 @@ function repositoryOf(
       await finishKeyChange(store, key, header).catch(ignoreFailure);
       return beginIncoming(store, transfer, options);
     },
-    outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
+    outgoing: async (point, path = [], included) =>
+      openOutgoing(store, await manifestOf(point), path, included).catch(rethrow),
     async readFile(number, file) {
       manifests ??= (await log.load()).points;
       const tree = manifests.get(number)?.tree;

@@ -4,6 +4,7 @@ import { assert } from '../../../base/assert.js';
 import { isUuid } from '../../../base/data/ids.js';
 import { allSettled, ignoreFailure } from '../../../base/errors.js';
 import { checksum } from '../../../base/native/checksums.js';
+import { type Included, includedState } from '../../../engine/namespace/api/included-paths.js';
 import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
 import { NO_FILES } from '../../../engine/namespace/api/missing-files.js';
 import type { Outgoing } from '../../../engine/namespace/api/mirrors.js';
@@ -52,12 +53,17 @@ export async function openOutgoing(
   store: RepositoryDependencies,
   { transfer, tree }: Manifest,
   path: readonly string[],
+  included?: Included,
 ): Promise<Outgoing> {
   // Without its root, nothing of a point is left.
   await store.trees.node(tree.root);
-  const isEstimated = path.length === 0 && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
+  const isWhole = path.length === 0 && included === undefined;
+  const isEstimated = isWhole && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
   const selection = await select(store, tree, path);
-  return new StoreOutgoing(store, selection, transferOf(transfer, path), isEstimated ? tree : undefined);
+  for (const rest of included ?? []) await select(store, tree, [...path, ...rest]);
+  const target = includedState(transfer.target, included);
+  const own = transferOf({ ...transfer, target }, path);
+  return new StoreOutgoing(store, { ...selection, included }, own, isEstimated ? tree : undefined);
 }
 
 export async function readAccounts(

@@ -9,6 +9,8 @@ import { type MissingFile, MissingList } from '../../../engine/namespace/api/mis
 import { isDirectory, isRegular, S_IFDIR } from '../../../engine/namespace/api/modes.js';
 import type { NodeAttributes, NodeId, Place, StructureChange } from '../../../engine/namespace/api/tree-changes.js';
 import { IdSet } from '../../../base/data/id-set.js';
+import { nameFromStored } from '../../../base/printable.js';
+import { type Included, includedNames } from '../../../engine/namespace/api/included-paths.js';
 import { ENTRIES_AT_ONCE, REQUESTS_MAX, TREE_NODE_BYTES } from '../limits.js';
 import type { Tree } from './log.js';
 import type { RepositoryDependencies } from './dependencies.js';
@@ -24,6 +26,7 @@ export interface Selection {
   readonly top: NodeId;
   readonly only?: Link | undefined;
   readonly isPart?: boolean;
+  readonly included?: Included;
 }
 
 const ownRows = (
@@ -41,8 +44,7 @@ export async function select(
 ): Promise<Selection> {
   let selection: Selection = { root, top };
   for (const [depth, name] of path.entries()) {
-    const shown = (names: number): string =>
-      JSON.stringify(Buffer.from(path.slice(0, names).join('/'), 'latin1').toString());
+    const shown = (names: number): string => `"${nameFromStored(path.slice(0, names).join('/'))}"`;
     if (selection.only !== undefined) {
       throw store.objects.failure('ENOTDIR', `${shown(depth)} is not a directory in this point in time`);
     }
@@ -131,7 +133,7 @@ export class PointWalk {
   /** Yields the steps of one leaf at a time. */
   async *steps(): Steps {
     const { store } = this;
-    const { root, top, only, isPart = false } = this.selection;
+    const { root, top, only, included, isPart = included !== undefined } = this.selection;
     const stack: Directory[] = [];
     yield* this.#node(top, { kind: 'top' }, await ownRows(store, root, top), stack);
     if (only !== undefined) return yield* this.#node(only.id, only.place, await ownRows(store, root, only.id), []);
@@ -144,6 +146,9 @@ export class PointWalk {
     const { root } = this.selection;
     for (let directory = stack.pop(); directory !== undefined; directory = stack.pop()) {
       await store.pause();
+      const names = includedNames(this.selection.included, directory.path);
+      const isKept = ({ place }: Link): boolean =>
+        names === undefined || (place.kind === 'name' && names.has(place.name));
       const links: Link[] = [];
       let from: string | undefined = directory.from ?? rowKey(directory.id, ROW.name);
       this.#above = directory.path;
@@ -151,7 +156,8 @@ export class PointWalk {
       while (from !== undefined && links.length < ENTRIES_AT_ONCE) {
         const page: Page = await store.trees.page(root, from, rowKey(directory.id, ROW.end), true);
         if (page.isDamaged) this.#noteDamage(directory.id);
-        links.push(...page.keys.map((key, at) => rows.decodeLink(key, page.values[at] ?? '')));
+        const found = page.keys.map((key, at) => rows.decodeLink(key, page.values[at] ?? ''));
+        links.push(...found.filter(isKept));
         from = page.next;
       }
 
@@ -244,7 +250,7 @@ export class PointWalk {
 
   /** @param directories gets the node if it is one */
   async *#node(id: NodeId, place: Place, first: Page, directories: Directory[]): Steps {
-    const { root, only } = this.selection;
+    const { root, only, included } = this.selection;
     this.#place = place;
     const attributes = await this.#attributesOf(id, first);
     if (attributes === undefined) return;
@@ -279,7 +285,7 @@ export class PointWalk {
         const value = page.values[at] ?? '';
         if (kind === ROW.xattr) {
           steps.push({ kind: 'xattr', name: rows.xattrName(key), value: Buffer.from(value, 'latin1') });
-        } else if (kind === ROW.bucket && only === undefined) {
+        } else if (kind === ROW.bucket && only === undefined && includedNames(included, this.#path) === undefined) {
           steps.push({ kind: 'bucket', id, bucket: rows.decodeBucket(value) });
           const directory = directories.at(-1);
           if (directory !== undefined) directory.isBucket = true;

@@ -1,6 +1,7 @@
 /** The messages of a session with `ostraka backup serve`. README.md describes their order. */
 import * as v from 'valibot';
 import { decimal, flag, type Infer, integer, text, uuid } from '../../../base/data/schemas.js';
+import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
 import { positionSchema, transferSchema, treeStateSchema } from '../../../metadata/index/schema/mirror-rows.js';
 import { missingFileSchema, missingFilesSchema } from '../../../engine/namespace/api/missing-files.js';
 import { barriersSchema } from '../../../engine/namespace/api/restore-plan.js';
@@ -22,6 +23,8 @@ const whole = integer(0);
 const checkedStateSchema = v.object({ state: uuid, missing: missingFilesSchema });
 export type CheckedState = Infer<typeof checkedStateSchema>;
 
+const paths = v.pipe(v.array(path), v.maxLength(INCLUDED_PATHS_MAX));
+
 export const requestSchema = v.variant('kind', [
   v.object({ kind: v.literal('hello'), version: whole, pool: words, path }),
   v.object({
@@ -34,7 +37,7 @@ export const requestSchema = v.variant('kind', [
     keepsAll: v.optional(flag),
     definitions: v.optional(text),
   }),
-  v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag }),
+  v.object({ kind: v.literal('open'), state: uuid, path, accounts: flag, included: v.optional(paths) }),
   v.object({ kind: v.literal('send'), from: positionSchema, takesShares: v.optional(flag) }),
   v.object({ kind: v.literal('check'), state: uuid, since: v.optional(checkedStateSchema) }),
   v.object({ kind: v.literal('read'), state: uuid, file: missingFileSchema }),
@@ -75,6 +78,8 @@ export const openedSchema = v.object({
   transfer: transferSchema,
   definitions: v.optional(text),
   barriers: v.optional(barriersSchema),
+  /** An earlier release ignores `included`, and does not send this. */
+  isLimited: v.optional(flag),
 });
 export type Opened = Infer<typeof openedSchema>;
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });

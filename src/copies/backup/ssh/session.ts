@@ -9,6 +9,7 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import type { Uuid } from '../../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
+import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
 import type { Incoming, Outgoing } from '../../../engine/namespace/api/mirrors.js';
 import { type Change, isSamePosition, type Position, START } from '../../../engine/namespace/api/tree-changes.js';
@@ -84,8 +85,19 @@ export class Session {
     state: Uuid,
     path: readonly string[],
     accounts: boolean,
+    included?: Included,
   ): Promise<Outgoing & protocol.Opened & { readonly accounts: Buffer | undefined }> {
-    const { transfer, ...more } = await this.#ask({ kind: 'open', state, path, accounts }, protocol.openedSchema);
+    const { transfer, ...more } = await this.#ask(
+      { kind: 'open', state, path, accounts, included },
+      protocol.openedSchema,
+    );
+    if (included !== undefined && more.isLimited !== true) {
+      refuse(
+        'ENOTSUP',
+        `${this.address.host} cannot send several paths at once`,
+        'Upgrade Ostraka there, or restore them one by one.',
+      );
+    }
     const reader = new StreamReader({ next: async () => ({ value: await this.#download() }) });
     const start = (from: Position, takesShares: boolean): Promise<void> =>
       this.#channel.send({ kind: 'send', from, takesShares });

@@ -29,6 +29,7 @@ import { SavedState, type Source } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths } from '../snapshots/state-paths.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import { IdSet } from '../../../base/data/id-set.js';
+import { type Included, includedNames } from '../../namespace/api/included-paths.js';
 
 /** The links that are visited between two yields. Each takes about ten reads. */
 const YIELD_LINKS = 64;
@@ -66,6 +67,10 @@ export class SavedTree {
   readonly state: SavedState;
   /** The buckets of the whole pool, by their directories. */
   readonly buckets = new Map<Ino, BucketRow>();
+  /** The directories that only lead to included paths, each with the names that it keeps. */
+  readonly limited = new Map<Ino, ReadonlySet<string>>();
+  /** The directories that have those names. */
+  readonly #kept = new Set<Ino>();
   readonly #paths: StatePaths;
   readonly #isInside = new LRUCache<Ino, boolean>({ max: PATH_DIRECTORIES_MAX });
   /** All inodes of the tree. They are collected only for a file whose row does not tell where its names are. */
@@ -88,12 +93,38 @@ export class SavedTree {
     clock: Pick<Clock, 'yield'>,
     snapshot: Pick<Snapshot, 'id' | 'full'>,
     top: Ino,
+    included?: Included,
   ): Promise<SavedTree> {
     const tree = new SavedTree(source, clock, snapshot, top);
     for await (const bucket of tableRows(tree.state, 'bucket', clock)) {
       tree.buckets.set(bucket.directory, withAclId(bucket));
     }
+    await tree.#limit(top, [], included);
     return tree;
+  }
+
+  /** A bucket that keeps only some of its names becomes a plain directory. */
+  async #limit(directory: Ino, path: readonly string[], included: Included): Promise<void> {
+    const names = includedNames(included, path);
+    if (names === undefined) return;
+    this.limited.set(directory, names);
+    this.buckets.delete(directory);
+    for (const name of names) {
+      const entry = await this.state.dirent(directory, name);
+      if (entry?.type !== S_IFDIR) continue;
+      this.#kept.add(entry.ino);
+      await this.#limit(entry.ino, [...path, name], included);
+    }
+  }
+
+  /** Whether a place in one of the tree's directories belongs to the tree. */
+  admits(place: NamePlace | VersionPlace): boolean {
+    const names = this.limited.get(directoryOf(place));
+    return names === undefined || (place.kind === 'name' && names.has(place.name));
+  }
+
+  async #holds(place: NamePlace | VersionPlace): Promise<boolean> {
+    return this.admits(place) && this.contains(directoryOf(place));
   }
 
   /** Lets other work run now and then. */
@@ -114,7 +145,8 @@ export class SavedTree {
     for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS))) {
       for (const { value } of rows) {
         const { name, ino, type } = decodeOrder(value);
-        await visit({ place: { kind: 'name', parent: directory, name }, ino, type });
+        const place = { kind: 'name', parent: directory, name } as const;
+        if (this.admits(place)) await visit({ place, ino, type });
         await this.pause();
       }
     }
@@ -142,8 +174,9 @@ export class SavedTree {
     for (let at = directory; isInside === undefined;) {
       climbed.push(at);
       const row = at === ROOT_INO || climbed.length > DIRECTORY_DEPTH_MAX ? undefined : await this.state.inode(at);
+      const isLeftOut = row === undefined || (this.limited.has(row.parent) && !this.#kept.has(at));
       at = row?.parent ?? 0;
-      isInside = row !== undefined && (at === this.top || this.#isInside.get(at));
+      isInside = !isLeftOut && (at === this.top || this.#isInside.get(at));
     }
     for (const ino of climbed.reverse()) this.#isInside.set(ino, isInside);
     return isInside;
@@ -157,10 +190,10 @@ export class SavedTree {
 
   /** Returns true if an inode of the snapshot has a link in the tree. */
   async has(row: InodeRow): Promise<boolean> {
-    if (this.top === ROOT_INO) return true;
+    if (this.top === ROOT_INO && this.limited.size === 0) return true;
     if (isDirectory(row.mode)) return this.contains(row.ino);
     const place = await this.#knownPlace(row);
-    if (place !== undefined && (await this.contains(directoryOf(place)))) return true;
+    if (place !== undefined && (await this.#holds(place))) return true;
     if (place !== undefined && row.links === 1) return false;
     if (this.#members === undefined) {
       const members = new IdSet();
@@ -173,7 +206,7 @@ export class SavedTree {
   /** Returns one link that a member has in the tree, or undefined if only a walk can find one. */
   async placeOf(row: InodeRow): Promise<NamePlace | VersionPlace | undefined> {
     const place = await this.#knownPlace(row);
-    return place !== undefined && (await this.contains(directoryOf(place))) ? place : undefined;
+    return place !== undefined && (await this.#holds(place)) ? place : undefined;
   }
 
   async placeOfDirectory(ino: Ino): Promise<Place> {

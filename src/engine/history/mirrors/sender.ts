@@ -2,10 +2,12 @@
  * The sending end of a transfer. It reads snapshots, or present files that do not change, so it needs no lock for long
  * and writes nothing.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, isErrno, refuse } from '../../../base/errors.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import { chosenPaths, includedState } from '../../namespace/api/included-paths.js';
 import {
   FILE_RANGE_BYTES_MAX,
   type FileRange,
@@ -54,7 +56,7 @@ export class Sender implements PoolOutgoing {
 
   static async open(dependencies: SenderDependencies, options: SendOptions): Promise<Sender> {
     const { metadataStore, clock } = dependencies;
-    const { pool, snapshot, since, path } = options;
+    const { pool, snapshot, since, path, included } = options;
     const { changeCount } = metadataStore;
     const shown = pathText(path);
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
@@ -63,6 +65,10 @@ export class Sender implements PoolOutgoing {
     if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
     if (row === undefined || parent === undefined) {
       return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
+    }
+    for (const wanted of chosenPaths(options)) {
+      const found = await rowAt(state, wanted);
+      if (found === undefined) refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${pathText(wanted)}`);
     }
     const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
     const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
@@ -73,10 +79,15 @@ export class Sender implements PoolOutgoing {
       }
       await checkBase(dependencies, options, since, row.ino);
     }
-    const base = since && (await stateOf(metadataStore, pool, since, row.ino));
-    const target = await stateOf(metadataStore, pool, snapshot, row.ino);
+    const base = since && includedState(await stateOf(metadataStore, pool, since, row.ino), included);
+    const target = includedState(await stateOf(metadataStore, pool, snapshot, row.ino), included);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
     return new Sender(dependencies, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
+  }
+
+  #tree(snapshot: SendOptions['snapshot']): Promise<SavedTree> {
+    const { metadataStore, clock } = this.dependencies;
+    return SavedTree.open(metadataStore.index, clock, snapshot, this.top, this.options.included);
   }
 
   async *changes(
@@ -88,12 +99,7 @@ export class Sender implements PoolOutgoing {
     let tree: SavedTree | undefined;
     const onLost = async (place: Link['place'], range: Span): Promise<void> => {
       this.#check();
-      tree ??= await SavedTree.open(
-        this.dependencies.metadataStore.index,
-        this.dependencies.clock,
-        this.options.snapshot,
-        this.top,
-      );
+      tree ??= await this.#tree(this.options.snapshot);
       this.missing.add(await missingAt(tree, place, range));
     };
     const ahead = new ReadAhead(
@@ -149,7 +155,7 @@ export class Sender implements PoolOutgoing {
   async #sharing(signal?: AbortSignal): Promise<SharedExtents> {
     const { metadataStore, clock } = this.dependencies;
     const { since, missing = NO_FILES } = this.options;
-    const tree = since && (await SavedTree.open(metadataStore.index, clock, since, this.top));
+    const tree = since && (await this.#tree(since));
     const base = tree && {
       tree,
       missing: await rangesByInode(tree, missing),
@@ -209,11 +215,11 @@ export class Sender implements PoolOutgoing {
     const { snapshot, since } = this.options;
     const dependencies = { index, clock, classes };
     try {
-      const after = await SavedTree.open(index, clock, snapshot, this.top);
+      const after = await this.#tree(snapshot);
       if (since === undefined) {
         await new TreeListing(dependencies, after, sink).whole(this.only);
       } else {
-        const before = await SavedTree.open(index, clock, since, this.top);
+        const before = await this.#tree(since);
         await new TreeDiff(
           dependencies,
           before,
@@ -231,12 +237,7 @@ export class Sender implements PoolOutgoing {
   }
 
   async readFile(file: MissingFile): Promise<FileRange | undefined> {
-    const tree = await SavedTree.open(
-      this.dependencies.metadataStore.index,
-      this.dependencies.clock,
-      this.options.snapshot,
-      this.top,
-    );
+    const tree = await this.#tree(this.options.snapshot);
     for (const [ino, { start, end }] of await rangesByInode(tree, { files: [file], count: 1 })) {
       const { size, mtime, ctime } = await tree.row(ino);
       const data =
@@ -285,7 +286,7 @@ async function checkNoMixture({ metadataStore }: SenderDependencies, top: number
 
 async function checkBase(
   { metadataStore, clock }: SenderDependencies,
-  { snapshot, path }: SendOptions,
+  { snapshot, path, included }: SendOptions,
   since: SendOptions['snapshot'],
   top: number,
 ): Promise<void> {
@@ -297,6 +298,14 @@ async function checkBase(
       `the directory that is ${pathText(path)} in "${snapshot.name}" is not in "${since.name}"`,
       'Send the whole tree.',
     );
+  }
+  if (included !== undefined) {
+    // The changes would miss the entries of a directory that kept only some names in one of the two trees.
+    const before = await SavedTree.open(metadataStore.index, clock, since, top, included);
+    const after = await SavedTree.open(metadataStore.index, clock, snapshot, top, included);
+    if (!isDeepStrictEqual(before.limited, after.limited)) {
+      refuse('ESTALE', `a directory above an included path was replaced since "${since.name}"`, 'Send the whole tree.');
+    }
   }
   const partial = [since, snapshot].find(({ full }) => !full);
   if (partial !== undefined && metadataStore.countsChanges) {

@@ -170,9 +170,10 @@ export class TreeDiff extends TreeListing {
   async #eachChangedLink(
     visit: (old: Link | undefined, now: Link | undefined) => Promise<void> | undefined,
   ): Promise<void> {
-    const linkAt = async ({ state }: SavedTree, key: Buffer): Promise<Link | undefined> => {
-      const value = await state.get(key);
-      return value && linkOfRow({ key, value });
+    const linkAt = async (tree: SavedTree, key: Buffer): Promise<Link | undefined> => {
+      const value = await tree.state.get(key);
+      const link = value && linkOfRow({ key, value });
+      return link && tree.admits(link.place) ? link : undefined;
     };
     for (const table of Object.values(LINKS)) {
       for await (const key of this.#keys(table)) {

@@ -7,6 +7,7 @@
  */
 import type { Uuid } from '../../../base/data/ids.js';
 import type { MirrorRow, Transfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
+import type { Included } from './included-paths.js';
 import type { FileRange, MissingFile, MissingFiles } from './missing-files.js';
 import type { RestorePlan } from './restore-plan.js';
 import type { Snapshot } from './snapshots.js';
@@ -70,6 +71,8 @@ export interface SendOptions {
   readonly missing?: MissingFiles | undefined;
   /** A directory. Without a base it may be a file too, and the tree is then its directory with that entry alone. */
   readonly path: readonly string[];
+  /** Only these paths below `path` are sent. Each must exist. */
+  readonly included?: Included;
 }
 
 export interface ReceiveOptions {

@@ -472,7 +472,7 @@ export interface Buckets {
    * Returns the changed bucket. Calls that were given the bucket with its old owner fail with NoSuchBucket.
    * @param owner the name of a user, or empty for none
    */
-  setOwner(bucket: Bucket, owner: string): Promise<Bucket>;
+  setOwner(bucket: Bucket, owner: string, files?: Bucket['files']): Promise<Bucket>;
   /** Stores a setting such as the CORS rules, or removes it. The front end defines the names and their contents. */
   configure(bucket: Bucket, name: string, value: string | undefined): Promise<void>;
   /**

@@ -1,8 +1,8 @@
 /** Finds the backups of this partition that a move of a bucket's keys concerns. */
 import type { KeySpan } from '../../../base/data/bucket-layout.js';
 import { isErrno } from '../../../base/errors.js';
+import { storedName } from '../../../base/printable.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { toBytes } from '../../objects/keys.js';
 import { ancestry } from '../../history/mirrors/admission.js';
 import { isRetained } from '../../history/mirrors/mirror-locks.js';
 import { rowAt } from '../../history/mirrors/tree-states.js';
@@ -35,7 +35,7 @@ export async function backupsOf(
       const directory = path.join('/');
       return { holdsBucket: directory === '' || directory === name, isInBucket: path[0] === name };
     }
-    const row = await rowAt(metadataStore, path.map(toBytes)).catch((thrown: unknown) => {
+    const row = await rowAt(metadataStore, path.map(storedName)).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'ENOTDIR')) throw thrown;
       return undefined;
     });

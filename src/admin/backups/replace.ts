@@ -1,0 +1,46 @@
+/** Decides which settings a backup keeps when a request replaces it and does not name them (I20). */
+import type { Settings } from '../../copies/backup/backup-service.js';
+import type { Backup } from '../../copies/backup/definitions.js';
+import { PARITY_PERCENT } from '../../copies/backup/limits.js';
+import { formatKeep } from '../../copies/backup/retention.js';
+import { shown } from '../../copies/backup/site.js';
+import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import { VERIFY_SECONDS } from '../../copies/backup/verification.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
+import { replacementWarnings } from '../api/replacement.js';
+
+type Named = Readonly<Partial<Record<'every' | 'accounts', unknown>>>;
+
+/** The schedule, the accounts, and more parity or verification than the default are protections. */
+export function replacing(old: Backup, wanted: Settings, named: Named): { settings: Settings; warnings: string[] } {
+  let settings = wanted;
+  const kept: string[] = [];
+  const dropped: string[] = [];
+  const decide = (option: string, field: keyof Settings, protects: boolean): void => {
+    const list = protects ? kept : dropped;
+    list.push(option);
+    if (protects) settings = { ...settings, [field]: old[field] };
+  };
+
+  const { parityPercent: parity, verifySeconds } = old;
+  if (old.everySeconds !== undefined && named.every === undefined) decide('--every', 'everySeconds', true);
+  if (old.accounts && named.accounts === undefined) {
+    // Another destination gets the secrets only on request.
+    decide('--accounts', 'accounts', old.target.address === wanted.target.address);
+  }
+  if (parity !== undefined && wanted.parityPercent === undefined) {
+    decide(`--parity ${parity}`, 'parityPercent', parity > PARITY_PERCENT && !isSshAddress(wanted.target.address));
+  }
+  if (verifySeconds !== undefined && wanted.verifySeconds === undefined) {
+    decide('--verify-every', 'verifySeconds', verifySeconds > 0 && verifySeconds < VERIFY_SECONDS);
+  }
+
+  if (old.keep !== undefined && wanted.keep === undefined) dropped.push(`--keep ${formatKeep(old.keep)}`);
+  if (old.limit !== undefined && wanted.limit === undefined) dropped.push(`--limit ${old.limit}`);
+  if (old.expiresOthers && !wanted.expiresOthers) dropped.push('--expire-others');
+  const paths = chosenPaths(wanted).map(shown);
+  for (const path of chosenPaths(old).map(shown)) {
+    if (!paths.includes(path)) dropped.push(`--path ${path}`);
+  }
+  return { settings, warnings: replacementWarnings({ kept, dropped }, 'ostraka backup set') };
+}

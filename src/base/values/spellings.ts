@@ -1,0 +1,35 @@
+/** Finds the file that a typed path means, if its name looks the same but has other bytes. */
+import { nameFromStored, storedName } from '../printable.js';
+
+/**
+ * Returns the name itself, both Unicode forms, the name that `printable` shows in this way, and the name in Latin-1.
+ * All are in the form of `decodeName`.
+ */
+function spellingsOf(name: string): string[] {
+  const composed = name.normalize('NFC');
+  // A slash or a dot could lead to another directory, and `printable` never escapes those.
+  const unescaped = storedName(name).replace(/\\x(?!00|2e|2f)([\da-f]{2})/gi, (_, digits: string) =>
+    String.fromCharCode(parseInt(digits, 16)),
+  );
+  const spellings = [name, composed, name.normalize('NFD'), nameFromStored(unescaped)];
+  if (!/[\u0100-\uffff]/.test(composed)) spellings.push(nameFromStored(composed));
+  return [...new Set(spellings)];
+}
+
+type Exists = (names: readonly string[]) => Promise<boolean>;
+
+async function findName(above: readonly string[], name: string, exists: Exists): Promise<string> {
+  const spellings = spellingsOf(name);
+  if (spellings.length === 1) return name;
+  for (const spelling of spellings) {
+    if (await exists([...above, spelling])) return spelling;
+  }
+  return name;
+}
+
+/** Gives each name of a path the spelling with which it exists. The typed one comes first, and stays if none exists. */
+export async function respell(names: readonly string[], exists: Exists): Promise<string[]> {
+  const found: string[] = [];
+  for (const name of names) found.push(await findName(found, name, exists));
+  return found;
+}

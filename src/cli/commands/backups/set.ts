@@ -1,0 +1,62 @@
+/** `ostraka backup set`: changes single options of a backup. */
+import { copiedText } from '../../../admin/monitoring/api/copies-text.js';
+import { formatDuration } from '../../../base/values/duration.js';
+import { normaliseDestination } from '../../../copies/backup/open-destination.js';
+import { parseCounts } from '../../../copies/backup/retention.js';
+import { remoteCommand } from '../../shared/command.js';
+import { onlyOne, repeated } from '../../shared/parameters.js';
+import { needsChange } from '../../shared/single-changes.js';
+import { BACKUP_OPTIONS } from './options.js';
+import { existingPaths, NEW_CREDENTIALS, newCredentials, parseLimit, refuseMountpoint } from './places.js';
+
+export const set = remoteCommand('set', 'change some options of a backup, and keep the others', {
+  span: 'defines',
+  takes: {
+    '<POOL>': 'the pool',
+    '<BACKUP>': 'the backup',
+    ...BACKUP_OPTIONS,
+    '--no-expire-others': 'undo --expire-others',
+    '--keep <COUNTS>': {
+      ...repeated('the points to keep, such as daily=30, or all'),
+      parse: (texts: string[]) => parseCounts(texts) ?? null,
+    },
+    '--limit <RATE>': {
+      about: 'transfer at most this many bytes a second, such as 5M; 0 means no limit',
+      parse: (text: string, option: string) => parseLimit(text, option) ?? null,
+    },
+    '--to <ADDRESS>': { ...onlyOne('the address to which the destination has moved'), parse: normaliseDestination },
+    ...NEW_CREDENTIALS,
+  },
+  help: `
+The command needs no key. Only --to and --new-credentials contact the
+destination. A run that is in progress ends, and the next one continues it.
+
+A period that --keep does not name keeps its count, and 0 ends one. The values
+of --path replace the earlier ones, and the next run then copies everything.`,
+  examples: ['photos usb --every 6h', 'photos usb --keep yearly=5', 'photos usb --path taxes --path 2031'],
+}).action(async (session, given) => {
+  const { output, pool } = session;
+  const { backup: name, to: address, path, every, keep, limit, parity, verifyEvery, accounts, expireOthers } = given;
+  const credentials = given.newCredentials && newCredentials();
+  const change = { address, credentials, every, keep, limit, parity, verifyEvery, accounts, expireOthers };
+  needsChange(session, { ...change, path }, '--every');
+  if (address !== undefined) await refuseMountpoint(session, address);
+
+  const report = await session.open(async (client) => {
+    const paths = path && (await existingPaths(session, client, path));
+    return client.request({ verb: 'backup-set', name, ...change, paths });
+  });
+  output.fields({
+    backup: name,
+    copies: copiedText(report),
+    to: report.cluster_target ?? report.target,
+    runs: report.every_seconds === null ? 'on request' : `every ${formatDuration(report.every_seconds)}`,
+    keeps: report.keep ?? 'all',
+    accounts: report.accounts === true ? 'yes' : 'no',
+  });
+  output.warnings(report.warnings);
+  if ((address ?? path ?? accounts) !== undefined) {
+    output.line(`Print its recovery sheet again: ostraka backup sheet ${pool} ${name}`);
+  }
+  output.result({ pool, ...report });
+});
