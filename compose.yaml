@@ -7,7 +7,7 @@ services:
     build:
       context: .
       dockerfile: Containerfile
-    command: [server, /data1, /data2, /data3]
+    command: [server, /data1, /data2, /data3, --config, /etc/ostraka.yaml]
     environment:
       OSTRAKA_ROOT_USER: ${OSTRAKA_ROOT_USER:?name the administrator}
       OSTRAKA_ROOT_PASSWORD: ${OSTRAKA_ROOT_PASSWORD:?give the administrator a password}
@@ -16,6 +16,7 @@ services:
       - ${OSTRAKA_DISK1:-data1}:/data1
       - ${OSTRAKA_DISK2:-data2}:/data2
       - ${OSTRAKA_DISK3:-data3}:/data3
+      - ./ostraka.yaml:/etc/ostraka.yaml:ro
     # Both ports speak plain HTTP, so only this machine can reach the console.
     ports:
       - '9000:9000'

@@ -52,3 +52,10 @@ export const IMPORT_NOTES_BYTES_MAX = 256 * 1024;
 export const PASSWORD_BYTES = { min: 8, max: 256 } as const;
 /** The sign-ins that wait for the hash of their password. They take a second together. */
 export const PASSWORD_CHECKS_MAX = 8;
+
+/** Each of the two digests in a fact of `ostraka apply` has 48 bits, in base64url. */
+export const FACT_HALF_CHARACTERS = 8;
+/** The facts of one file, which are enough for about a thousand users. */
+export const FILE_FACTS_MAX = 5000;
+/** These fit one row of about 230 KiB. Beyond it, the pool forgets those that files have named least recently. */
+export const RECORDED_FACTS_MAX = 10_000;

@@ -2,6 +2,7 @@
 import type * as v from 'valibot';
 import type { Infer, Frozen } from '../base/data/schemas.js';
 import { accessOperations } from './access/operations.js';
+import { applyRecordOperation } from './accounts/apply-record.js';
 import { groupOperations } from './accounts/groups.js';
 import { keyOperations } from './accounts/keys.js';
 import { policyOperations } from './accounts/policies.js';
@@ -57,6 +58,7 @@ const ALL = [
   ...ssoOperations,
   ...policyOperations,
   ...keyOperations,
+  applyRecordOperation,
   ...accessOperations,
   ...bucketOperations,
   ...versionOperations,

@@ -132,6 +132,10 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       summary: 'turn the S3 API on or off',
       load: () => import('./commands/s3/servers.js').then(({ s3 }) => s3),
     },
+    apply: {
+      summary: 'set up buckets and users from a YAML file',
+      load: () => import('./commands/apply/apply.js').then(({ apply }) => apply),
+    },
     bucket: {
       summary: 'manage buckets',
       load: () => import('./commands/s3/bucket.js').then(({ bucket }) => bucket),

@@ -70,6 +70,7 @@ export class Daemon {
   #closing: Promise<void> | undefined;
   #started = false;
   #released = false;
+  #holdsPorts: boolean;
   #stopReachabilityChecks: Cancel | undefined;
   #handingOver = false;
   /** The mount is being suspended for the next daemon, or has been. */
@@ -78,6 +79,7 @@ export class Daemon {
 
   constructor(options: DaemonOptions) {
     this.#options = options;
+    this.#holdsPorts = options.holdsPorts === true;
     this.#session = new MountSession(options);
   }
 
@@ -184,6 +186,7 @@ export class Daemon {
       definition,
       pool,
       operator,
+      listen: () => this.#openPorts(s3, monitoring),
     });
     const runLocally = async ({ operation, request, ...origin }: Call): Promise<unknown> => {
       if (this.#closing !== undefined && operation.whileStopping !== true) {
@@ -247,8 +250,19 @@ export class Daemon {
       this.#schedules?.scrubs.start();
     }
     this.#schedules?.migrations.start();
+    if (this.#holdsPorts) return;
     await this.#s3?.start();
     await this.#monitoring?.startServing();
+  }
+
+  /** S3 comes last, because its port tells that the whole server is ready. */
+  async #openPorts(s3: S3Service, monitoring: Monitoring): Promise<void> {
+    this.#holdsPorts = false;
+    await monitoring.startServing();
+    if (monitoring.web.failure !== undefined) throw monitoring.web.failure;
+    if (this.#isClosing() || this.handsOver) refuse('ECONNRESET', 'the daemon is shutting down');
+    await s3.start();
+    if (s3.failure !== undefined) throw s3.failure;
   }
 
   async #stopObjectChanges(): Promise<void> {

@@ -26,7 +26,7 @@ import { concealedLog } from '../pool/process/concealed-log.js';
 import { errorMessage } from '../pool/process/error-message.js';
 import { KeptListeners } from '../pool/process/kept-listeners.js';
 import { inheritedKeys } from '../pool/process/key-descriptor.js';
-import { daemonCommand, SERVE, type LaunchMessage } from '../pool/process/launch.js';
+import { daemonCommand, SERVE, type LaunchMessage, HOLD_PORTS } from '../pool/process/launch.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import { stderrLog } from '../pool/process/logger.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
@@ -243,6 +243,8 @@ async function main(args: readonly string[]): Promise<number> {
       work,
       // A command can report the failure. After a crash or at boot, it is better to keep trying.
       needsS3: work === SERVE && process.connected,
+      // The daemons that follow a crash or a restart inherit the variable, but have no command that opens the ports.
+      holdsPorts: process.env[HOLD_PORTS] === '1' && process.connected,
       mountOptions,
       takeover,
       listeners,

@@ -42,7 +42,7 @@ interface Start {
 
 /**
  * Works like `openPool`. A pool that is opened read-only, or for a mount that is waiting, does without the system disk
- * if it has to.
+ * if it has to. So does that of `ostraka server`, whose state shares a volume with its data.
  */
 async function openLocalPool(
   folders: Folders,
@@ -59,7 +59,7 @@ async function openLocalPool(
     const error = asOperatingError(thrown);
     if (error.code !== 'EBUSY') await refuseFilesOfRoot(folders, definition);
     if (!(await isSystemDiskError(error, folders.state))) throw error;
-    if (!options.readOnly && !takesOver) {
+    if (!options.readOnly && !takesOver && definition.server === undefined) {
       const advice = `While ${folders.state} is full or read-only, the pool can still be mounted with -o ro.`;
       const hint = `${error.hint ?? ''} ${advice}`.trim();
       throw new OperatingError(error.code, error.message, { path: error.path, hint, cause: error });

@@ -1,9 +1,11 @@
 /**
  * Starts the servers for `ostraka server`, and keeps a copy of their settings and of the alert receivers in the index.
  * A machine that has only the disks takes them from there, once. From then on its own files count, and every change of
- * them is copied before it is answered.
+ * them is copied before it is made. The copy keeps the last settings of S3 and the console while those are disabled,
+ * because the next start must not serve them without their protections.
  */
 import { statfs } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import type { OperatorAccount } from '../admin/access/operator-account.js';
 import { setRoot } from '../admin/accounts/root.js';
@@ -11,7 +13,7 @@ import type { Service, ServerControl } from '../admin/api/host.js';
 import { must } from '../base/assert.js';
 import { Mutex } from '../base/async/mutex.js';
 import { text } from '../base/data/schemas.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, OperatingError, ignoreFailure } from '../base/errors.js';
 import { DAY_MS, MiB } from '../base/limits.js';
 import { consoleSettingsSchema } from '../pool/config/console-settings.js';
 import type { Folders } from '../pool/config/folders.js';
@@ -36,11 +38,35 @@ const copySchema = v.object({
   alerts: v.optional(receiverListSchema),
 });
 
+type Copy = v.InferOutput<typeof copySchema>;
+
 interface Dependencies {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
   readonly pool: Pool;
   readonly operator: OperatorAccount;
+  readonly listen: ServerControl['listen'];
+}
+
+/** Disabling the console revokes its token. */
+const withoutToken = (settings: Copy['console']): Copy['console'] =>
+  settings && { ...settings, metricsTokenSha256: undefined };
+
+/** Returns the settings that a start begins with. */
+function earlierServers(own: Copy, copy: Copy, isNew: boolean): Copy {
+  if (!isNew) return { s3: own.s3 ?? copy.s3, console: own.console ?? withoutToken(copy.console) };
+  // An `enable` before this machine's first start knew nothing of the copy, so it has removed no protection.
+  return {
+    s3: own.s3 === undefined ? copy.s3 : { ...copy.s3, ...own.s3 },
+    console: own.console === undefined ? copy.console : { ...copy.console, ...own.console },
+  };
+}
+
+function failsWith(outcome: string): (thrown: unknown) => never {
+  return (thrown) => {
+    const { code, message } = asOperatingError(thrown);
+    throw new OperatingError(code, `${outcome}: ${message}`);
+  };
 }
 
 class Server implements ServerControl {
@@ -66,17 +92,18 @@ class Server implements ServerControl {
 
     const own = await readDefinition(folders, definition.name);
     const isNew = own.server !== undefined && own.server.restored !== true;
-    const copy = isNew
+    const needsCopy = isNew || own.s3 === undefined || own.console === undefined;
+    const copy = needsCopy
       ? await this.#readCopy().catch((thrown: unknown) =>
           warn('the settings on the disks cannot be read, so the defaults apply', asOperatingError(thrown)),
         )
       : undefined;
-    if (copy?.alerts !== undefined) await restoreReceivers(folders, definition.name, copy.alerts);
+    if (isNew && copy?.alerts !== undefined) await restoreReceivers(folders, definition.name, copy.alerts);
 
-    const wanted = withServerOptions({ s3: own.s3 ?? copy?.s3, console: own.console ?? copy?.console }, options);
+    const wanted = withServerOptions(earlierServers(own, copy ?? {}, isNew), options);
     await this.service.configureS3(wanted.s3);
-    await this.service.configureConsole(wanted.console);
-    const website = own.website ?? copy?.website;
+    await this.service.configureConsole(options.console === null ? undefined : wanted.console);
+    const website = own.website ?? (isNew ? copy?.website : undefined);
     if (website !== undefined) {
       await this.service
         .configureWebsites(website)
@@ -90,37 +117,58 @@ class Server implements ServerControl {
         server: now.server === undefined ? undefined : { ...now.server, restored: true },
       }));
     }
-    await this.store().catch((thrown: unknown) => {
+    await this.store(wanted).catch((thrown: unknown) => {
       warnings.push(asOperatingError(thrown).message);
     });
     return warnings;
   }
 
-  store(): Promise<void> {
-    const { folders, definition, pool } = this.dependencies;
-    const copy = async (): Promise<void> => {
-      const { server, s3, website, console } = await readDefinition(folders, definition.name);
-      if (server?.restored !== true) return;
-      const alerts = await readReceiverList(folders, definition.name);
-      const json = JSON.stringify({ s3, website, console, alerts });
-      // A row that cannot be read is replaced.
-      const stored = await this.#readRow().catch(asOperatingError);
-      if (stored === json) return;
+  listen(): Promise<void> {
+    return this.dependencies.listen();
+  }
 
-      if (!pool.index.writable) throw readOnlyError('EROFS');
-      const value = encodeSetting(await pool.secrets.seal(json));
-      await pool.index.transact((tx) => tx.put(serverSettingsKey(), value));
-      await pool.index.durable();
-    };
+  store(settings: Copy = {}): Promise<void> {
+    return this.#storing
+      .enqueue(() => this.#writeCopy(settings))
+      .catch(failsWith('the settings apply, but are not on the disks, so a new container would lack them'));
+  }
 
-    if (definition.server === undefined) return Promise.resolve();
-    return this.#storing.enqueue(copy).catch((thrown: unknown) => {
-      const { code, message } = asOperatingError(thrown);
-      throw new OperatingError(
-        code,
-        `the settings apply, but are not on the disks, so a new container would lack them: ${message}`,
-      );
+  /** Writes what `preview` returns to the disks, and then makes the change. A failure leaves both as they were. */
+  change<T>(preview: () => Copy | Promise<Copy>, make: () => Promise<T>): Promise<T> {
+    if (this.dependencies.definition.server === undefined) return make();
+    return this.#storing.enqueue(async () => {
+      const next = await preview();
+      const before = await this.#readCopy().catch(ignoreFailure);
+      try {
+        await this.#writeCopy(next).catch(
+          failsWith('nothing was changed, because the disks cannot store the settings'),
+        );
+        return await make();
+      } catch (error) {
+        await this.#writeCopy({}, before).catch(ignoreFailure);
+        throw error;
+      }
     });
+  }
+
+  /** Copies this machine's settings, with `next` in place of some. */
+  async #writeCopy(next: Copy, earlier?: Copy): Promise<void> {
+    const { folders, definition, pool } = this.dependencies;
+    const own = await readDefinition(folders, definition.name);
+    if (own.server?.restored !== true) return;
+    // A row that cannot be read is replaced.
+    const stored = await this.#readCopy().catch(ignoreFailure);
+    const last = earlier ?? stored;
+    const lastConsole = withoutToken(last?.console);
+    const receivers = await readReceiverList(folders, definition.name);
+    const { s3 = last?.s3, website, console = lastConsole, alerts = receivers } = { ...own, ...next };
+    const json = JSON.stringify({ s3, website, console, alerts });
+    if (isDeepStrictEqual(JSON.parse(json), stored)) return;
+
+    if (!pool.index.writable) throw readOnlyError('EROFS');
+    const value = encodeSetting(await pool.secrets.seal(json));
+    await pool.index.transact((tx) => tx.put(serverSettingsKey(), value));
+    await pool.index.durable();
   }
 
   async #readRow(): Promise<string | undefined> {
@@ -129,7 +177,7 @@ class Server implements ServerControl {
     return value === undefined ? undefined : secrets.open(decodeSetting(value));
   }
 
-  async #readCopy(): Promise<v.InferOutput<typeof copySchema>> {
+  async #readCopy(): Promise<Copy> {
     const json = await this.#readRow();
     const parsed = v.safeParse(v.pipe(text, v.parseJson(), copySchema), json ?? '{}');
     if (parsed.success) return parsed.output;
@@ -155,17 +203,21 @@ class Server implements ServerControl {
 export function withServer(service: Service, dependencies: Dependencies): Service {
   const server = new Server(service, dependencies);
   const alerts = must(service.alerts, 'a daemon has receivers of its own');
-  const thenStore = async <T>(change: Promise<T>): Promise<T> => {
-    const result = await change;
-    await server.store();
-    return result;
+  const changeReceivers: typeof alerts.changeReceivers = (edit) => {
+    const preview = async (): Promise<Copy> => {
+      const list = await readReceiverList(dependencies.folders, dependencies.definition.name);
+      edit(list);
+      return { alerts: list };
+    };
+    return server.change(preview, () => alerts.changeReceivers(edit));
   };
+  const copying = <T>(next: Copy, make: () => Promise<T>): Promise<T> => server.change(() => next, make);
   return {
     ...service,
     server,
-    configureS3: (settings) => thenStore(service.configureS3(settings)),
-    configureWebsites: (settings) => thenStore(service.configureWebsites(settings)),
-    configureConsole: (settings) => thenStore(service.configureConsole(settings)),
-    alerts: { receivers: () => alerts.receivers(), changeReceivers: (edit) => thenStore(alerts.changeReceivers(edit)) },
+    configureS3: (s3) => copying({ s3 }, () => service.configureS3(s3)),
+    configureWebsites: (website) => copying({ website }, () => service.configureWebsites(website)),
+    configureConsole: (console) => copying({ console }, () => service.configureConsole(console)),
+    alerts: { receivers: () => alerts.receivers(), changeReceivers },
   };
 }

@@ -1,7 +1,7 @@
 /**
- * The working replica of a pool whose system disk cannot hold it, if the pool is read-only or a mount is waiting for
- * it. It is beside the journal in shared memory, is encrypted like any other replica (I13), and is removed when the
- * pool closes.
+ * The working replica of a pool whose system disk cannot hold it, if the pool is read-only or a server's, or if a mount
+ * is waiting for it. It is beside the journal in shared memory, is encrypted like any other replica (I13), and is
+ * removed when the pool closes.
  */
 import { rm } from 'node:fs/promises';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';

@@ -44,7 +44,7 @@ await t.test('S3', async (t) => {
   t.strictSame((await stored()).s3, { ...lasting, ...usual, workers: 3, limits: { key_rate: 5 } });
 
   await ostraka(
-    's3 set --plain-http --compat none --no-block-public-access --trusted-proxy none --workers default --limit key-rate=default',
+    's3 set --plain-http --compat none --no-block-public-access --unset trusted-proxy,workers,limit,signature-v2',
   );
   t.strictSame((await stored()).s3, { host: '127.0.0.2', port: 1234, ...usual });
 });

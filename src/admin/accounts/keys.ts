@@ -1,6 +1,7 @@
 /** The operations on the access keys of S3 users. */
 import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
+import { sha256Of } from '../../base/crypto/sha256.js';
 import { looksLikeNumber } from '../../base/data/ids.js';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { keyWithId, userNamed } from '../../engine/objects/accounts/references.js';
@@ -59,6 +60,13 @@ function rotateKey(edit: AccountEdit, id: string, graceSeconds: number, expires:
   return { ...createKey(edit, { user, policy, expiresSeconds: expires }), old_key: report(edit, old) };
 }
 
+/** The key is made again, so that the temporary credentials from its old secret end too. */
+export function replaceSecret(edit: AccountEdit, id: string, secret: string): void {
+  const { user, expiresSeconds, policy, disabled } = edit.deleteKey(id);
+  edit.addKey({ id, secret, user, expiresSeconds, policy });
+  edit.changeKey(id, { disabled });
+}
+
 const expires = about('When the new key expires, in seconds since 1970.', v.optional(integer(0, SECONDS_MAX)));
 
 export const keyOperations = [
@@ -99,6 +107,25 @@ export const keyOperations = [
     answer: keyReportSchema,
     audit: { answer: ['access_key', 'user'], as: ({ disabled }) => (disabled ? 'key-disable' : 'key-enable') },
     run: ({ store }, { id, disabled }) => store.accounts.edit((edit) => report(edit, edit.changeKey(id, { disabled }))),
+  }),
+  operation({
+    name: 'key-secret',
+    summary: 'Replace the secret of an access key, and keep its state, its expiry and its policy',
+    ...changing,
+    changes: ({ dryRun }) => dryRun !== true,
+    // A dry run says whether a secret is the right one.
+    discloses: true,
+    request: { id: text, secretKey: text, dryRun: v.optional(flag) },
+    answer: v.object({ access_key: text, differs: about('The key had another secret.', flag), disabled: flag }),
+    audit: { answer: ['access_key', 'differs'] },
+    async run({ store: { accounts } }, { id, secretKey, dryRun }) {
+      checkSecret(secretKey);
+      const { secret, disabled } = keyWithId(accounts, id);
+      // The time that a comparison of digests takes reveals nothing about the secret.
+      const differs = !sha256Of(secret).equals(sha256Of(secretKey));
+      if (differs && dryRun !== true) await accounts.edit((edit) => replaceSecret(edit, id, secretKey));
+      return { access_key: id, differs, disabled };
+    },
   }),
   operation({
     name: 'key-rotate',

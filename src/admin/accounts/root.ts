@@ -1,6 +1,6 @@
 /**
  * Makes the root credentials of `ostraka server` an S3 administrator and the console's operator, in place of the
- * previous ones.
+ * previous ones. Credentials that have not changed revive nothing that the operator has revoked since (I20).
  */
 import * as v from 'valibot';
 import { text } from '../../base/data/schemas.js';
@@ -9,6 +9,7 @@ import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, jsonSetting, rootKeysKey } from '../../metadata/index/schema/pool-rows.js';
 import type { Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
 import { checkOperator, type OperatorAccount } from '../access/operator-account.js';
+import { replaceSecret } from './keys.js';
 import { changeUser } from './users.js';
 
 /** The S3 user has one name whatever its key is called, so its buckets keep their owner when the credentials change. */
@@ -16,12 +17,16 @@ export const ROOT_USER = 'root';
 
 const ROOT_KEYS_MAX = 100;
 
-function isCurrent(accounts: AccountView, id: string, secret: string): boolean {
+/** Says how the operator has revoked the root key, if so. */
+function revocationOf(accounts: AccountView, id: string, secret: string): string | undefined {
   const key = accounts.accessKey(id);
   const user = accounts.user(ROOT_USER);
-  const isUsable =
-    key?.user === ROOT_USER && key.secret === secret && !key.disabled && key.expiresSeconds === undefined;
-  return isUsable && user?.disabled === false && user.policies.includes('admin');
+  const renewal = 'A start with another password makes a new one.';
+  if (key?.secret !== secret) return `the root key was deleted or replaced. ${renewal}`;
+  if (key.expiresSeconds !== undefined) return `the root key was rotated, and keeps its expiry. ${renewal}`;
+  if (key.disabled) return `the root key stays disabled. ${renewal}`;
+  if (user?.disabled === true) return `the user "${ROOT_USER}" stays disabled until "ostraka user enable".`;
+  return user?.policies.includes('admin') === true ? undefined : `the user "${ROOT_USER}" lacks the policy "admin".`;
 }
 
 /**
@@ -65,22 +70,38 @@ export async function setRoot(
     // The row comes first, so that no key exists without it.
     if (!known.includes(name)) await index.transact((tx) => tx.put(rootKeysKey(), encodeSetting(JSON.stringify(all))));
 
-    const hasEarlierKey = all.some((id) => id !== name && accounts.accessKey(id)?.user === ROOT_USER);
-    if (hasEarlierKey || !isCurrent(accounts, name, password)) {
+    // The operator's password is stored last, so it proves that an earlier start has made the key.
+    const isOperator = await operator.accepts(name, password);
+    const isFirstStart = known.length === 0;
+    const key = accounts.accessKey(name);
+    const wasMade = known.includes(name) && (isOperator || key?.secret === password);
+    // The pool may have lost the key of its secrets, and the operator's password ignores the space around it.
+    const isRespelled = key?.secret !== password && key?.secret.trim().normalize() === password.trim().normalize();
+    const needsSecret = key?.unopened !== undefined || isRespelled;
+    const outdated = all.filter((id) => (id !== name || !wasMade) && accounts.accessKey(id)?.user === ROOT_USER);
+    if (outdated.length > 0 || !wasMade || needsSecret) {
       await accounts.edit((edit) => {
-        for (const id of all) {
-          if (edit.accessKey(id)?.user === ROOT_USER) edit.deleteKey(id);
+        for (const id of outdated) edit.deleteKey(id);
+        if (wasMade) {
+          if (needsSecret) replaceSecret(edit, name, password);
+          return;
         }
-        changeUser(edit, ROOT_USER, { admin: true, disabled: false, reuseName: true });
+        // Enabling the user again would revive its other keys too.
+        if (isFirstStart || edit.user(ROOT_USER) === undefined) {
+          changeUser(edit, ROOT_USER, { admin: true, disabled: false, reuseName: true });
+        }
         edit.addKey({ id: name, secret: password, user: ROOT_USER });
       });
     }
 
-    if (!(await operator.accepts(name, password))) await operator.set({ name, password });
-    return strangers.map(
+    if (!isOperator) await operator.set({ name, password });
+    const warnings = strangers.map(
       ({ id }) =>
         `the earlier key "${id}" of the user "${ROOT_USER}" is disabled. If it is needed, run "ostraka key enable".`,
     );
+    const revocation = revocationOf(accounts, name, password);
+    if (revocation !== undefined) warnings.push(`${revocation} The present password still signs in to the console.`);
+    return warnings;
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
     const hint =

@@ -44,6 +44,7 @@ export async function exposures(
 
 export function accessReport(context: AccessContext, bucket: Bucket): BucketAccessReport {
   const { policy, acl, ownership, blocks, ignoresAcls } = authoriserOf(context).rulesOf(bucket);
+  const ownBlocks = bucket.settings.get(ACCESS_SETTINGS.publicBlocks)?.split(',') ?? [];
   return {
     policy: bucket.settings.get(ACCESS_SETTINGS.policy) ?? null,
     policy_unreadable: policy === 'unreadable',
@@ -54,6 +55,7 @@ export function accessReport(context: AccessContext, bucket: Bucket): BucketAcce
     acls_ignored: ignoresAcls,
     ownership: ownership ?? null,
     public_access_blocks: [...blocks],
+    own_public_access_blocks: PUBLIC_BLOCKS.filter((block) => ownBlocks.includes(block)),
   };
 }
 

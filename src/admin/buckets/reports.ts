@@ -36,5 +36,6 @@ export const bucketAccessReportSchema = v.object({
   acls_ignored: about('Requests cannot set an ACL, and an upload that names one stays private.', v.optional(flag)),
   ownership: v.nullable(text),
   public_access_blocks: about('The Block Public Access settings that are on, for the bucket or for the server.', texts),
+  own_public_access_blocks: about('Those of them that the bucket itself has.', v.optional(texts)),
 });
 export type BucketAccessReport = Infer<typeof bucketAccessReportSchema>;

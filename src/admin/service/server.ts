@@ -12,7 +12,7 @@ const serverOf = ({ server }: Service): ServerControl =>
 export const serverOperations = [
   serviceOperation({
     name: 'server-start',
-    summary: 'Set the root credentials, take over the settings that the disks hold, and serve S3 and the console',
+    summary: 'Set the root credentials, take over the settings that the disks hold, and enable S3 and the console',
     access: 'socket',
     changes: true,
     request: { user: text, password: text, options: serverOptionsSchema },
@@ -21,6 +21,19 @@ export const serverOperations = [
     run: async (service, { user, password, options }) => ({
       warnings: await serverOf(service).start(user, password, options),
     }),
+  }),
+  serviceOperation({
+    name: 'server-listen',
+    summary: 'Open the ports of a server whose users and buckets are in place',
+    access: 'socket',
+    changes: true,
+    request: {},
+    answer: nothing,
+    audit: { when: () => false },
+    async run(service) {
+      await serverOf(service).listen();
+      return {};
+    },
   }),
   serviceOperation({
     name: 'server-store',

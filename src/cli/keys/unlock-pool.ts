@@ -6,9 +6,11 @@ import { exists } from '../../base/owned-files.js';
 import { readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
 import { type KeyContext, credentialName } from './key-context.js';
 
-async function hasCredential(pool: string): Promise<boolean> {
+/** Returns the file of the pool's systemd credential, if there is one. */
+export async function credentialFile(pool: string): Promise<string | undefined> {
   const directory = process.env.CREDENTIALS_DIRECTORY ?? '';
-  return directory !== '' && exists(join(directory, credentialName(pool)));
+  const file = join(directory, credentialName(pool));
+  return directory !== '' && (await exists(file)) ? file : undefined;
 }
 
 /**
@@ -19,9 +21,8 @@ async function hasCredential(pool: string): Promise<boolean> {
  */
 export async function unlockPool(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
   if (context.unlocked?.poolId === definition.poolId) return context.unlocked.keys;
-  if (definition.encryption === undefined && context.keyFile === undefined && !(await hasCredential(definition.name))) {
-    return undefined;
-  }
+  const keyFile = context.keyFile ?? (await credentialFile(definition.name));
+  if (definition.encryption === undefined && keyFile === undefined) return undefined;
   // Loaded on demand, because most commands do not need it.
   const { findKey } = await import('./find-key.js');
   return findKey(context, definition);

@@ -13,7 +13,7 @@ export const exitCodes = {
   found: { code: 7, meaning: 'check, doctor or status --check found a fault or a risk that remains' },
   repaired: { code: 8, meaning: 'check found faults and repaired all of them' },
   denied: { code: 9, meaning: 'policy test found that the request would be denied' },
-  incomplete: { code: 10, meaning: 'a migration, copy or restore left out the items that it lists' },
+  incomplete: { code: 10, meaning: 'a migration, copy, restore or apply left out the items that it lists' },
   internal: { code: 70, meaning: 'a bug in Ostraka; please report it' },
 } as const;
 

@@ -4,8 +4,9 @@
  */
 import * as v from 'valibot';
 import { about, text, type Infer } from '../../base/data/schemas.js';
-import type { ConsoleSettings } from './console-settings.js';
-import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from './s3-settings.js';
+import { DEFAULT_CONSOLE_LISTEN, type ConsoleSettings } from './console-settings.js';
+import { DEFAULT_REGION, s3SettingsSchema, type S3Settings, parseListen } from './s3-settings.js';
+import { serverChangeSchema, withChange } from './server-change.js';
 
 export const serverSettingsSchema = v.strictObject({
   /** It replaces the user's state directory for this pool. */
@@ -18,11 +19,12 @@ const address = v.pick(s3SettingsSchema, ['host', 'port']);
 
 export const serverOptionsSchema = v.strictObject({
   listen: address,
-  console: address,
+  console: about('Null turns the console off.', v.nullable(address)),
   tls: about(
     'Null turns HTTPS off. Without it, both servers keep what they had.',
     v.nullish(s3SettingsSchema.entries.tls.wrapped),
   ),
+  changes: v.optional(v.strictObject({ s3: serverChangeSchema, console: serverChangeSchema })),
 });
 export type ServerOptions = Infer<typeof serverOptionsSchema>;
 
@@ -34,14 +36,12 @@ interface Servers {
 /** Applies the command line to the settings of both servers, and keeps the rest of them. */
 export function withServerOptions(
   before: Servers,
-  { listen, console, tls }: ServerOptions,
+  { listen, console, tls, changes }: ServerOptions,
 ): { s3: S3Settings; console: ConsoleSettings } {
-  const apply = <T extends Pick<S3Settings, 'tls'>>({ tls: old, ...rest }: T) => {
-    const chosen = tls === undefined ? old : tls;
-    return { ...rest, ...(chosen && { tls: chosen }) };
-  };
+  const s3: S3Settings = { region: DEFAULT_REGION, signatureV2: false, ...before.s3, ...listen };
+  const web: ConsoleSettings = { ...parseListen(DEFAULT_CONSOLE_LISTEN), ...before.console, ...console };
   return {
-    s3: apply({ region: DEFAULT_REGION, signatureV2: false, ...before.s3, ...listen }),
-    console: apply({ ...before.console, ...console }),
+    s3: withChange(withChange(s3, { tls }), changes?.s3 ?? {}),
+    console: withChange(withChange(web, { tls }), changes?.console ?? {}),
   };
 }

@@ -1,5 +1,6 @@
 /** Reads the superblocks of directories without locking or changing anything. The pool need not be open. */
-import { readFile } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { Capacity } from '../../data/disk/device/disk.js';
 import type { DiskSet } from '../../data/disk/disk-set.js';
@@ -59,9 +60,10 @@ export async function lockOwner(directory: string, poolId: string): Promise<numb
     const file = await opened.open(LOCK_FILE);
     const pid = Number((await file.read(0, 32).finally(() => file.close())).toString('latin1'));
     // The file names the last holder, and /proc/locks shows whether that process still holds a lock.
-    return new RegExp(`FLOCK +ADVISORY +WRITE +${pid} `).test(await readFile('/proc/locks', 'latin1'))
-      ? pid
-      : undefined;
+    // This process may have the number of that holder, as happens in containers, and a lock on something else.
+    const own = pid === process.pid ? await stat(join(directory, LOCK_FILE), { bigint: true }) : undefined;
+    const lock = new RegExp(`FLOCK +ADVISORY +WRITE +${pid} ${own === undefined ? '' : `\\S+:${own.ino} `}`);
+    return lock.test(await readFile('/proc/locks', 'latin1')) ? pid : undefined;
   } catch (thrown) {
     asOperatingError(thrown);
     return undefined;

@@ -76,6 +76,9 @@ export const SERVE = 'serve';
  */
 export const SERVED_BACKUP = 'backup serve';
 
+/** This variable passes `LaunchOptions.holdsPorts` to the daemon. */
+export const HOLD_PORTS = 'OSTRAKA_HOLD_PORTS';
+
 export const launchMessageSchema = v.union([
   /** Sent before each step that may be slow. */
   v.object({ progress: v.string() }),
@@ -113,6 +116,8 @@ export interface LaunchOptions {
   readonly logsToFile?: boolean;
   /** In the foreground, it logs to standard output instead. */
   readonly logsToOutput?: boolean;
+  /** The servers do not listen before the request `server-listen`. */
+  readonly holdsPorts?: boolean;
   /** Stops the daemon, also while it starts. */
   readonly signal?: AbortSignal;
   /** Called before each slow step of the start. */
@@ -166,7 +171,7 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
 /** A service manager that started this command watches the command, so the daemon must not send it notifications. */
 export function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
-  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR]) {
+  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR, HOLD_PORTS]) {
     Reflect.deleteProperty(env, name);
   }
   return env;
@@ -246,7 +251,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const [program = '', ...words] = commandLine;
   const key = options.keys && createKeyDescriptor(options.keys);
   const stdio: StdioOptions = ['ignore', output, output, 'ipc'];
-  const passed: NodeJS.ProcessEnv = {};
+  const passed: NodeJS.ProcessEnv = options.holdsPorts === true ? { [HOLD_PORTS]: '1' } : {};
   if (key !== undefined) {
     passed[KEY_DESCRIPTOR] = String(stdio.length);
     stdio.push(key);

@@ -112,7 +112,15 @@ t.test('few operations were left out', async (t) => {
     'backup-promote',
     'backup-forget',
   ];
-  const onlyOnSocket = ['send', 'receive', 'backup-serve', 'stream-exchange', 'server-start', 'server-store'];
+  const onlyOnSocket = [
+    'send',
+    'receive',
+    'backup-serve',
+    'stream-exchange',
+    'server-start',
+    'server-listen',
+    'server-store',
+  ];
   t.same(
     new Set(operations.all.map(({ name }) => name).filter((name) => !called.has(name))),
     new Set([...needMore, ...testedElsewhere, ...onlyOnSocket]),

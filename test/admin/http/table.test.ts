@@ -121,6 +121,7 @@ t.test('* does not reach what names a path or a command, or controls access to t
     'alert-remove',
     'console-password',
     'server-start',
+    'server-listen',
     'server-store',
     'sso-add',
     'sso-edit',
@@ -170,6 +171,8 @@ t.test('a read-only token changes nothing, and reads no file or key', async (t) 
     'backup-header',
     'stream-exchange',
     'user-import',
+    'key-secret',
+    'apply-record',
     'target-test',
   ];
   disclosing.push('migrate-buckets');

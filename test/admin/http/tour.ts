@@ -71,6 +71,8 @@ async function accounts(call: Call): Promise<void> {
   await call('group-add', { name: 'kept', users: ['gone'] });
   const { access_key: id } = await call('key-create', { user: 'kept', expires: inAnHour() });
   await call('user-import', { archive: archiveOf(), rootUser: 'root', replace: false, dryRun: true, uid: 1, gid: 1 });
+  await call('key-secret', { id, secretKey: 'dummy-secret', dryRun: false });
+  await call('apply-record', { facts: ['0123456789abcdef'], store: 'add' });
   await call('key-set', { id, disabled: false });
   const rotated = await call('key-rotate', { id, graceSeconds: 600, expires: inAnHour() });
   for (const noun of ['user', 'group', 'role', 'policy'] as const) await call(`${noun}-show`, { name: 'kept' });

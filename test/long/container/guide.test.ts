@@ -33,11 +33,6 @@ t.test(
     const read = (): Promise<string> => sh(`${SIGNED} ${S3}/photos/a`);
 
     await start(await commands('Starting a server'));
-    await until(
-      'the bucket is there',
-      async () => (await sh(`${SIGNED} ${S3}/`)).includes('<Name>photos</Name>'),
-      180_000,
-    );
     await sh(`${SIGNED} -X PUT --data-binary kept ${S3}/photos/a`);
     t.match(
       await sh('curl -sS --noproxy "*" http://127.0.0.1:9001/'),
@@ -56,6 +51,7 @@ t.test(
     const compose = await commands('Compose');
     await start(compose);
     t.equal(await read(), 'kept', 'compose.yaml serves the same pool');
+    t.match(await sh(`${SIGNED} ${S3}/`), '<Name>uploads</Name>', 'with the bucket of ostraka.yaml');
     await sh(compose.replace('up -d', 'down'));
 
     const trial = compose.replace(/^export OSTRAKA_DISK.*\n/m, '');

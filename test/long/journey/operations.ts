@@ -141,7 +141,8 @@ async function migration(t: Test, { server, succeeded }: Lab): Promise<void> {
     const options = { listen: { host: '127.0.0.1', port: 80 }, console: API };
     await socket.request({ verb: 'server-start', user: 'admin', password: PASSWORD, options });
     await socket.request({ verb: 'server-store' });
-    succeeded.add('server-start').add('server-store');
+    await socket.request({ verb: 'server-listen' });
+    succeeded.add('server-start').add('server-listen').add('server-store');
   } finally {
     socket.close();
   }

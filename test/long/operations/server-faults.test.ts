@@ -4,10 +4,11 @@
  */
 import { DeleteObjectCommand } from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
-import { mkdir, readdir, readFile, rename } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
+import { RESERVE_FILE } from '../../../src/data/disk/device/reserve-file.js';
 import { signIn, ROOT, TestServer } from '../../e2e/starting/rig.js';
 import { startWebhook } from '../../admin/monitoring/alerts/rig.js';
 import { lacking } from '../../support/place.js';
@@ -39,6 +40,25 @@ t.test('a full pool starts on a new machine, and can be emptied', { skip }, asyn
   }
   await until('there is room', () => server.put('new', randomBytes(MiB)).then(Boolean, () => false), 120_000);
   t.equal(await server.stop(), 0);
+});
+
+t.test('a volume that another program has filled serves reads after a start', { skip }, async (t) => {
+  const server = await TestServer.create(t, { disks: 1, loopBytes: 192 * MiB });
+  const [volume = ''] = server.place.disks;
+  const config = join(server.place.root, 'ostraka.yaml');
+  const words = [join(volume, 's3'), '--config', config];
+  await writeFile(config, 'buckets: { data: { versioning: true } }');
+  await server.start(words);
+  await server.put('kept', 'content');
+  await server.replaceMachine();
+  // A running server would have given up its reserve, and a new container builds its working replica again.
+  for (const name of [RESERVE_FILE, 'ostraka.state']) await rm(join(volume, 's3', name), { recursive: true });
+  await run('dd', ['if=/dev/zero', `of=${volume}/other`, 'bs=4k'], { mayFail: true });
+  await server.start(words);
+  t.equal(await server.get('kept'), 'content');
+  t.match(server.stdout, 'kept in shared memory');
+  await rm(join(volume, 'other'));
+  await until('there is room', () => server.put('new', 'x').then(Boolean, () => false), 120_000);
 });
 
 for (const fileSystem of ['xfs', 'ext4'] as const) {
@@ -91,6 +111,8 @@ t.test('one of two directories is served read-only, and recovered as the guide s
   await server.start([lost, kept, '--bucket', 'data']);
   t.equal((await server.get('kept'))?.length, 100_000);
   await t.rejects(server.put('new', 'x'));
+  t.match(await server.ostraka(['s3', 'set', 'main', '--region', 'moon']), { stderr: /nothing was changed/ });
+  t.match(await server.json('status', 'main'), { s3: { endpoint: server.endpoint, region: 'us-east-1' } });
   await server.replaceMachine();
 
   for (const words of [

@@ -10,6 +10,7 @@ export async function minioDifferences(client: Client, pool: string): Promise<st
   const acls = 'Buckets from MinIO ignore ACLs, unless "ostraka bucket set --acls" has switched them on.';
   if (s3?.compat === 'minio') return [acls];
   const region = s3 ? `the region ${s3.region}` : "the server's region";
+  const command = s3 === null ? 'ostraka s3 enable' : 'ostraka s3 set';
   return present(
     `Clients of MinIO ${s3 ? 'will' : 'may'} notice these differences:`,
     `  Requests must be signed for ${region}.`,
@@ -18,7 +19,7 @@ export async function minioDifferences(client: Client, pool: string): Promise<st
     '  A leading slash is part of a key, so "/a" does not find what MinIO has stored as "a".',
     '  In a new bucket, an upload with a public ACL is public.',
     '  AssumeRole without a role works only for users with imported policies.',
-    `To remove them, run "ostraka s3 ${s3 === null ? 'enable' : 'set'} ${pool} --compat minio".`,
+    `To remove them, run "${command} ${pool} --compat minio".`,
     acls,
   );
 }

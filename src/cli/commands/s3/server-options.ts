@@ -20,6 +20,7 @@ import {
 } from '../../../pool/config/s3-settings.js';
 import type { ServerChange } from '../../../pool/config/server-change.js';
 import { invalid, repeated, type Given } from '../../shared/parameters.js';
+import { unsetKeys, type UNSET } from '../../shared/single-changes.js';
 import { present } from '../../shared/values.js';
 
 const LISTENING = {
@@ -127,6 +128,30 @@ export function consoleChange(given: Given<typeof CONSOLE_OPTIONS>): ServerChang
 /** @throws OperatingError EINVAL */
 export function websiteChange(given: Given<typeof WEBSITE_OPTIONS>): ServerChange {
   return { ...listeningChange(given), domain: valueOf(given.domain, 'none', parseDomain) };
+}
+
+/** For each option that `--unset` can name, the options that remove it. */
+export const WEBSITE_REMOVALS = { cert: { plainHttp: true }, domain: { domain: 'none' } } as const;
+const PROXY_REMOVAL = { trustedProxy: { trustedProxy: ['none'] } };
+export const CONSOLE_REMOVALS = { ...WEBSITE_REMOVALS, ...PROXY_REMOVAL, domain: { domain: ['none'] } };
+export const S3_REMOVALS = {
+  ...WEBSITE_REMOVALS,
+  ...PROXY_REMOVAL,
+  region: { region: DEFAULT_REGION },
+  signatureV2: { signatureV2: false },
+  compat: { compat: 'none' },
+  blockPublicAccess: { blockPublicAccess: false },
+  limit: { limit: LIMIT_NAMES.map((name) => `${name}=default`) },
+  workers: { workers: 'default' },
+};
+
+/** @throws OperatingError EINVAL */
+export function withRemovals<T extends Given<typeof UNSET>>(
+  given: T,
+  removals: Record<string, NoInfer<Partial<T>>>,
+): T {
+  const keys = unsetKeys(Object.keys(removals), given, given.unset);
+  return keys.reduce((options, key) => ({ ...options, ...removals[key] }), given);
 }
 
 /** The settings of any of the three servers. */

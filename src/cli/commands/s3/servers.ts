@@ -25,9 +25,19 @@ import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';
+import { UNSET } from '../../shared/single-changes.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { changeServer, configure, disableServer, exclusively, type ServerKind } from './change-server.js';
-import { CONSOLE_OPTIONS, consoleChange, S3_OPTIONS, s3Change, spelled } from './server-options.js';
+import {
+  CONSOLE_OPTIONS,
+  consoleChange,
+  S3_OPTIONS,
+  s3Change,
+  spelled,
+  CONSOLE_REMOVALS,
+  S3_REMOVALS,
+  withRemovals,
+} from './server-options.js';
 
 const defaults = resolveLimits();
 
@@ -86,17 +96,17 @@ ${LIMIT_NAMES.map((name) => `  ${spelled(name).padEnd(22)}${defaults[name]}`).jo
     printS3(session, report);
   }),
   command('set', 'change some options of the S3 server, and keep the others', {
-    takes: { ...POOL, ...S3_OPTIONS },
+    takes: { ...POOL, ...S3_OPTIONS, ...UNSET },
     help: `
 "ostraka s3 enable --help" describes --compat and the limits. Each limit is a
 setting of its own. The values of --trusted-proxy replace the earlier list.`,
     examples: [
       'photos --compat minio',
       'photos --cert s3.crt --key s3.key',
-      'photos --domain none --limit key-rate=default',
+      'photos --unset domain --limit key-rate=default',
     ],
   }).action(async (session, given) => {
-    const report = await changeServer(session, S3, 'set', s3Change(given));
+    const report = await changeServer(session, S3, 'set', s3Change(withRemovals(given, S3_REMOVALS)));
     printS3(session, report);
   }),
   command('disable', 'stop serving S3; buckets, keys and files are kept', { takes: POOL }).action(
@@ -126,13 +136,13 @@ proxies, unless you name them. A change ends all sessions.`,
     printConsole(session, report);
   }),
   command('set', 'change some options of the console, and keep the others', {
-    takes: { ...POOL, ...CONSOLE_OPTIONS },
+    takes: { ...POOL, ...CONSOLE_OPTIONS, ...UNSET },
     help: `
 The values of --domain, and those of --trusted-proxy, replace the earlier list.
 A change ends all sessions.`,
-    examples: ['photos --domain nas.example.com', 'photos --trusted-proxy none'],
+    examples: ['photos --domain nas.example.com', 'photos --unset trusted-proxy'],
   }).action(async (session, given) => {
-    const report = await changeServer(session, CONSOLE, 'set', consoleChange(given));
+    const report = await changeServer(session, CONSOLE, 'set', consoleChange(withRemovals(given, CONSOLE_REMOVALS)));
     printConsole(session, report);
   }),
   command('disable', 'stop serving the console, and revoke the token for /metrics', { takes: POOL }).action(

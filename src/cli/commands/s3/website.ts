@@ -7,9 +7,10 @@ import { websiteServerReport, type WebsiteServerReport } from '../../../admin/mo
 import { command, noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, invalid, POOL } from '../../shared/parameters.js';
+import { UNSET } from '../../shared/single-changes.js';
 import { changeServer, configure, disableServer, type ServerKind } from './change-server.js';
 import { readDocument } from './document.js';
-import { WEBSITE_OPTIONS, websiteChange } from './server-options.js';
+import { WEBSITE_OPTIONS, websiteChange, WEBSITE_REMOVALS, withRemovals } from './server-options.js';
 
 const BUCKET = { ...POOL, '<BUCKET>': 'the bucket' } as const;
 const SITE = {
@@ -55,9 +56,9 @@ the domain. It keeps the address and HTTPS, unless you name them.`,
     examples: ['photos', 'photos --listen :80 --domain sites.example.net'],
   }).action((session, given) => changeWebsites(session, 'enable', given)),
   command('set-server', 'change some options of the server of websites, and keep the others', {
-    takes: { ...POOL, ...WEBSITE_OPTIONS },
+    takes: { ...POOL, ...WEBSITE_OPTIONS, ...UNSET },
     examples: ['photos --domain sites.example.net', 'photos --cert web.crt --key web.key'],
-  }).action((session, given) => changeWebsites(session, 'set', given)),
+  }).action((session, given) => changeWebsites(session, 'set', withRemovals(given, WEBSITE_REMOVALS))),
   command('disable', 'stop serving websites; their configurations are kept', { takes: POOL }).action(
     async ({ context, output, pool }) => {
       await disableServer(context, SERVER);

@@ -23,10 +23,14 @@ import { newestState } from '../../../pool/config/state-on-disks.js';
 import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
 import { findPools, type FoundPool } from '../../../data/disk/identity/find-pools.js';
 import { STATE_DIRECTORY } from '../../../data/disk/identity/superblock-file.js';
+import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
 import { isMarked } from '../../../data/disk/identity/unfinished.js';
 import { placeOpener } from '../../../data/disk/places.js';
-import { createPool } from '../../../pool/offline/create-pool.js';
+import { pathResolver } from '../../../frontend/fuse/physical-path.js';
+import { createPool, type NewEncryption } from '../../../pool/offline/create-pool.js';
 import { findForeignDisks } from '../../../pool/pool-disks.js';
+import { readNewSecret } from '../../keys/read-secret.js';
+import { credentialFile } from '../../keys/unlock-pool.js';
 import type { Context } from '../../shared/context.js';
 
 const DEFAULT_NAME = 'main';
@@ -95,11 +99,44 @@ async function knownDefinitions(folders: Context['folders']): Promise<(PoolDefin
   return Promise.all(names.map((name) => findDefinition(folders, name).catch(ignoreFailure)));
 }
 
+/** Returns the disk or witness of a pool that contains the directory, which need not exist. */
+async function diskAround(directory: string): Promise<string | undefined> {
+  const physical = await pathResolver();
+  let { path } = await physical(directory);
+  while (path !== dirname(path)) {
+    path = dirname(path);
+    if (await exists(join(path, SUPERBLOCK_FILE))) return path;
+  }
+  return undefined;
+}
+
+/** A second pool there would serve empty buckets under the names and keys of the first. */
+async function refuseInsideDisk(directories: readonly string[]): Promise<void> {
+  for (const directory of directories) {
+    const disk = await diskAround(directory);
+    if (disk === undefined) continue;
+    refuse(
+      'EEXIST',
+      `${directory} lies inside ${disk}, which is a disk of a pool`,
+      'No pool was created. Give that disk itself. To let its pool grow, run "ostraka disk add" with a directory outside it.',
+    );
+  }
+}
+
+/** A server's output is a log that others read and keep, so the pool gets no recovery key yet. */
+async function encryptionOf(context: Context, name: string): Promise<NewEncryption | undefined> {
+  const file = context.keyFile ?? (await credentialFile(name));
+  if (file === undefined) return undefined;
+  return { secrets: async (directories) => [await readNewSecret(context, file, '--key-file', { directories })] };
+}
+
 async function create(
-  { folders, output }: Context,
+  context: Context,
   { directories, name = DEFAULT_NAME, code, witness = [] }: WantedPool,
 ): Promise<PoolDefinition> {
+  const { folders, output } = context;
   const all = [...directories, ...witness];
+  await refuseInsideDisk(all);
   const known = await knownDefinitions(folders);
   const earlier = known.find(
     (each) => each?.name === name || each?.members.some(({ directory }) => all.includes(directory)),
@@ -122,7 +159,7 @@ async function create(
       }
     }
     const server = { stateFolder: ownState() ?? join(directories[0] ?? '', STATE_DIRECTORY) };
-    const { definition, warnings, notes } = await createPool({
+    const { definition, keys, warnings, notes } = await createPool({
       folders,
       name,
       disks: directories,
@@ -130,6 +167,7 @@ async function create(
       witnesses: witness,
       zones: [],
       server,
+      encryption: await encryptionOf(context, name),
     });
     output.warnings(warnings);
     output.lines([
@@ -137,6 +175,13 @@ async function create(
       `Created pool "${name}" on ${plural(directories.length, 'directory', 'directories')}, ` +
         `with code ${definition.code}.`,
     ]);
+    if (keys !== undefined) {
+      context.unlocked = { poolId: definition.poolId, keys };
+      output.warning(
+        'the pool is encrypted, and its data is lost if this key is. ' +
+          `Make a second key with "ostraka encryption replace-recovery-key ${name} --key-file FILE".`,
+      );
+    }
     return definition;
   } catch (thrown) {
     for (const directory of made) await rmdir(directory).catch(ignoreFailure);
@@ -206,6 +251,11 @@ export async function serverPool(context: Context, wanted: WantedPool): Promise<
   }
 
   const definition = await adopt(context, wanted, pool);
+  // A pool that is there already holds data of its own, so it is served.
+  for (const directory of pool.found.values()) {
+    const disk = await diskAround(directory);
+    if (disk !== undefined) context.output.warning(`${directory} lies inside ${disk}, which is a disk of a pool too.`);
+  }
   for (const { directory, error } of failures) {
     const isExtra = isErrno(error, 'ENOENT') && !definition.members.some((member) => member.directory === directory);
     const isWitness =

@@ -9,11 +9,11 @@ import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-sta
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { parseCode } from '../../../base/values/code.js';
-import { consoleListen } from '../../../pool/config/console-settings.js';
-import { changeDefinition, checkPoolName, definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
-import { checkCertificate, isExposed, parseListen, s3Listen } from '../../../pool/config/s3-settings.js';
+import { checkPoolName, definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
+import { checkCertificate, isExposed } from '../../../pool/config/s3-settings.js';
 import { withServerOptions, type ServerOptions } from '../../../pool/config/server-settings.js';
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
 import { checkBucketName } from '../../../engine/objects/bucket-store.js';
@@ -21,10 +21,11 @@ import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch
 import { readPassword } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { command, type Session } from '../../shared/command.js';
-import { repeated } from '../../shared/parameters.js';
 import { askDaemon, warnOfStart, withDaemon } from '../../shared/with-pool.js';
+import type { Config } from '../apply/config-file.js';
 import { checkMount, waitInForeground } from '../mounting/mount.js';
-import { listeningOf, S3_OPTIONS } from '../s3/server-options.js';
+import { ignoredVariables } from './ignored-variables.js';
+import { SERVER_FLAGS, serverOptionsOf, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 
 const PREFIXES = ['OSTRAKA', 'MINIO'];
@@ -36,20 +37,31 @@ interface Root {
   readonly password: string;
 }
 
-async function variable(session: Session, name: string): Promise<string | undefined> {
-  const value = process.env[name];
-  const file = process.env[`${name}_FILE`];
-  if (!file) return value || undefined;
-  if (value) refuse('EINVAL', `both ${name} and ${name}_FILE are set`, 'Set one of them.');
-  return readPassword(session, file, `${name}_FILE`, 'once');
+/** What the command line, the variables and the file ask for. */
+interface Wanted {
+  readonly flags: ServerFlags;
+  readonly root: Root;
+  readonly options: ServerOptions;
+  readonly config: Config | undefined;
+  readonly warnings: readonly string[];
 }
 
-/** Also removes the variables, so that neither the daemon nor a program that it runs gets them. */
-async function takeRoot(session: Session): Promise<Root> {
-  const user = (await variable(session, 'OSTRAKA_ROOT_USER')) ?? (await variable(session, 'MINIO_ROOT_USER'));
-  const password =
-    (await variable(session, 'OSTRAKA_ROOT_PASSWORD')) ?? (await variable(session, 'MINIO_ROOT_PASSWORD'));
-  for (const prefix of PREFIXES) Reflect.deleteProperty(process.env, `${prefix}_ROOT_PASSWORD`);
+/** Reads the first variable with this ending that is set, and adds its name to `used`. */
+async function variable(session: Session, ending: string, used: string[]): Promise<string | undefined> {
+  for (const name of PREFIXES.map((prefix) => `${prefix}_${ending}`)) {
+    const value = process.env[name];
+    const file = process.env[`${name}_FILE`];
+    if (value && file) refuse('EINVAL', `both ${name} and ${name}_FILE are set`, 'Set one of them.');
+    if (!value && !file) continue;
+    used.push(name, `${name}_FILE`);
+    return file ? readPassword(session, file, `${name}_FILE`, 'once') : value;
+  }
+  return undefined;
+}
+
+async function readRoot(session: Session, used: string[]): Promise<Root> {
+  const user = await variable(session, 'ROOT_USER', used);
+  const password = await variable(session, 'ROOT_PASSWORD', used);
   if (user === undefined || password === undefined) {
     refuse(
       'EINVAL',
@@ -61,41 +73,83 @@ async function takeRoot(session: Session): Promise<Root> {
   return { user, password };
 }
 
+async function readConfigFile({ output }: Session, file: string | undefined): Promise<Config | undefined> {
+  if (file === undefined) return undefined;
+  const { readConfig } = await import('../apply/config-file.js');
+  return readConfig(output, file);
+}
+
+/** Makes all checks that need no pool, and removes the variables with secrets, so that the daemon does not get them. */
+async function takeWanted(session: Session, given: ServerFlags): Promise<Wanted> {
+  const { flags, warnings } = withVariables(given, process.env);
+  const used: string[] = [];
+  const root = await readRoot(session, used);
+  const options = serverOptionsOf(flags);
+  const servers = withServerOptions({}, options);
+  await checkCertificate(servers.s3);
+  await checkCertificate(servers.console);
+  for (const name of flags.bucket ?? []) checkBucketName(name);
+  if (flags.name !== undefined) checkPoolName(flags.name);
+  const config = await readConfigFile(session, flags.config);
+
+  const secrets = config?.variables ?? [];
+  warnings.push(...ignoredVariables(process.env, [...used, ...secrets]));
+  const passwords = PREFIXES.map((prefix) => `${prefix}_ROOT_PASSWORD`);
+  for (const name of [...passwords, ...secrets]) Reflect.deleteProperty(process.env, name);
+  return { flags, root, options, config, warnings };
+}
+
 /** A hint of the daemon, which is only text, names other commands for what this one sets with its own options. */
 function withOwnOptions(hint: string | undefined): string | undefined {
   return hint?.replace(/--listen of "ostraka (s3|console) .*"/, '--listen or --console');
 }
 
 async function ensureBucket(client: Client, name: string): Promise<void> {
-  try {
-    await client.request({ verb: 'bucket-show', name });
-  } catch (thrown) {
-    if (!isErrno(thrown, 'ENOENT')) throw thrown;
-    await client.request({ verb: 'bucket-create', name, owner: ROOT_USER });
-  }
+  const bucket = await client.request({ verb: 'bucket-show', name }).catch(ignoreCodes('ENOENT'));
+  if (bucket !== undefined) return;
+  const root = await client.request({ verb: 'user-show', name: ROOT_USER }).catch(ignoreCodes('ENOENT'));
+  await client.request({ verb: 'bucket-create', name, owner: root?.user }).catch((thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    refuse(
+      code,
+      `the bucket "${name}" cannot be created: ${message}`,
+      'Remove the cause, or start without that bucket.',
+    );
+  });
 }
 
-async function startServing(
-  { output }: Session,
-  client: Client,
-  root: Root,
-  options: ServerOptions,
-  buckets: readonly string[],
-) {
-  const started = await client.request({ verb: 'server-start', ...root, options }).catch((thrown: unknown) => {
+/** Returns warnings. */
+async function ensureConfig({ output }: Session, client: Client, config: Config | undefined): Promise<string[]> {
+  if (config === undefined) return [];
+  const { applyConfig } = await import('../apply/apply-config.js');
+  const { warnings, error } = await applyConfig(output, client, config, { atStart: true });
+  if (error === undefined) return warnings;
+  output.warnings(warnings);
+  return refuse(
+    error.code,
+    `not all of the file was applied: ${error.message}`,
+    'Remove the cause, or start with the previous file.',
+  );
+}
+
+/** The ports open last, so that every probe of them also vouches for the users and the buckets. */
+async function startServing(session: Session, client: Client, wanted: Wanted): Promise<void> {
+  const { output } = session;
+  const { root, options, config, flags } = wanted;
+  const started = await client.request({ verb: 'server-start', ...root, options });
+  const ofConfig = await ensureConfig(session, client, config);
+  for (const name of flags.bucket ?? []) await ensureBucket(client, name);
+  await client.request({ verb: 'server-listen' }).catch((thrown: unknown) => {
     const { code, message, path, hint } = asOperatingError(thrown);
     throw new OperatingError(code, message, { path, hint: withOwnOptions(hint) });
   });
-  const warnings = [...started.warnings];
-  for (const name of buckets) {
-    await ensureBucket(client, name).catch((thrown: unknown) =>
-      warnings.push(`the bucket "${name}" was not created: ${asOperatingError(thrown).message}`),
-    );
-  }
 
+  const warnings = [...wanted.warnings, ...started.warnings, ...ofConfig];
   const { pool, s3, console, mountpoint, health } = await requestStatus(client);
+  if (typeof s3?.website?.error === 'string') warnings.push(`the websites are not served: ${s3.website.error}`);
   const isS3Exposed = s3?.endpoint?.startsWith('http:') === true && isExposed(options.listen);
-  const isConsoleExposed = console?.url?.startsWith('http:') === true && isExposed(options.console);
+  const isConsoleExposed =
+    console?.url?.startsWith('http:') === true && options.console !== null && isExposed(options.console);
   if (isS3Exposed || isConsoleExposed) {
     warnings.push(
       'this is plain HTTP, so others on the network can read the data and the password. Use --cert and --key for HTTPS.',
@@ -105,7 +159,7 @@ async function startServing(
   const mounted = mountpoint === null ? '' : ` It is mounted at ${mountpoint}.`;
   output.line(`Pool "${pool}" is ${health}.${mounted}`);
   output.line(`S3:      ${s3?.endpoint ?? ''}`);
-  output.line(`Console: ${console?.url ?? ''}`);
+  output.line(`Console: ${console?.url ?? 'off'}`);
   output.line(`The console and "ostraka doctor ${pool}" show what could still lose your files.`);
   if (output.wantsJson) {
     output.jsonLine({ pool, endpoint: s3?.endpoint, console: console?.url, mountpoint, health, warnings });
@@ -115,23 +169,19 @@ async function startServing(
 export const server = command('server', 'create or open a pool in these directories, and serve S3 and the console', {
   takes: {
     '<DIR...>': 'one directory on each disk; /data{1...4} stands for four',
-    '--listen <ADDRESS:PORT>': 'where to serve S3 (default: $OSTRAKA_LISTEN, or 127.0.0.1:9000)',
-    '--console <ADDRESS:PORT>': 'where to serve the console (default: $OSTRAKA_CONSOLE, or 127.0.0.1:9001)',
+    ...SERVER_FLAGS,
     '--address <ADDRESS:PORT>': { about: "MinIO's name for --listen", conflicts: ['listen'] },
     '--console-address <ADDRESS:PORT>': { about: "MinIO's name for --console", conflicts: ['console'] },
-    '--cert <FILE>': S3_OPTIONS['--cert <FILE>'],
-    '--key <FILE>': S3_OPTIONS['--key <FILE>'],
-    '--plain-http': { about: 'forget the certificate of an earlier start', conflicts: ['cert'] },
-    '--bucket <NAME>': repeated('create this bucket unless it exists'),
-    '--mount <DIR>': 'also mount the pool here',
-    '--name <NAME>': 'the name of a new pool (default: main)',
-    '--code <K+M>': { about: 'the erasure code of a new pool, as for "ostraka init"', parse: parseCode },
-    '--witness <DIR>': repeated('a small directory on a further device, which holds a copy of the index'),
   },
   help: `
 OSTRAKA_ROOT_USER and OSTRAKA_ROOT_PASSWORD are the access key and the secret of
 an S3 administrator, and sign in to the console as operator. Each may name a
 file instead, with the suffix _FILE, or begin with MINIO_.
+
+Each option also has a variable, such as OSTRAKA_REGION for --region. A switch
+takes true or false, and a list has commas. The options of S3 and the console
+stay at later starts, apart from the addresses. --cert, --key and --plain-http
+apply to both. The ports open once the users and the buckets are in place.
 
 The server stays in the foreground, logs to standard output, scrubs every 30
 days, and stops on SIGTERM or Ctrl-C. Everything that must last is in the
@@ -144,27 +194,23 @@ Example:
   const stopping = new AbortController();
   // The first process of a container gets no signal for which it has no handler.
   for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(name, () => stopping.abort());
-  const root = await takeRoot(session);
-  const buckets = given.bucket ?? [];
-  const { tls, ...listen } = listeningOf({ ...given, listen: given.listen ?? given.address ?? s3Listen() });
-  const options = {
-    listen,
-    console: parseListen(given.console ?? given.consoleAddress ?? consoleListen()),
-    tls: given.plainHttp ? null : tls,
-  };
-  await checkCertificate({ ...listen, tls });
-  for (const name of buckets) checkBucketName(name);
-  if (given.name !== undefined) checkPoolName(given.name);
+  const addresses = { listen: given.listen ?? given.address, console: given.console ?? given.consoleAddress };
+  const wanted = await takeWanted(session, { ...given, ...addresses });
+  const { flags } = wanted;
+  session.keyFile = flags.keyFile;
 
-  const directories = expandDirectories(given.dir);
-  const witness = expandDirectories(given.witness ?? []);
-  const definition = await serverPool(session, { ...given, directories, witness });
+  const definition = await serverPool(session, {
+    name: flags.name,
+    code: flags.code === undefined ? undefined : parseCode(flags.code),
+    directories: expandDirectories(given.dir),
+    witness: expandDirectories(flags.witness ?? []),
+  });
   const { name: pool } = definition;
   const folders = await foldersOfPool(session.folders, pool);
   const context = { ...session, folders };
   await refuseMountedPool(folders, definition, { staysOpen: true });
   const daemon =
-    given.mount === undefined
+    flags.mount === undefined
       ? {
           folders,
           pool,
@@ -173,11 +219,7 @@ Example:
           mountOptions: '',
           keys: await unlockPool(context, definition),
         }
-      : await checkMount(context, pool, resolve(given.mount), []);
-  // The daemon starts the servers that its definition has, and the old addresses may be taken by now.
-  if (definition.s3 !== undefined) {
-    await changeDefinition(folders, pool, (now) => ({ ...now, ...withServerOptions(now, options) }));
-  }
+      : await checkMount(context, pool, resolve(flags.mount), []);
 
   const progress = (text: string): void => session.output.remark(text);
   let launched: Launched | undefined;
@@ -187,13 +229,14 @@ Example:
       ...daemon,
       foreground: true,
       logsToOutput: true,
+      holdsPorts: true,
       signal: stopping.signal,
       progress,
     });
     warnOfStart(session.output, launched);
     await withDaemon(folders, definition, (client) => {
       if (client === undefined) refuse('ECONNRESET', 'the daemon exited right after it started');
-      return startServing(session, client, root, options, buckets);
+      return startServing(session, client, wanted);
     });
   } catch (error) {
     launched?.stop();

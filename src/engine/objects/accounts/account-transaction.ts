@@ -45,7 +45,11 @@ export interface AccountContext {
   readonly buckets: ReadonlyMap<number, Bucket>;
 }
 
-function checkName(kind: AccountKind | 'provider', name: string): void {
+export function checkKeyId(id: string): void {
+  if (!KEY_ID.test(id)) refuse('EINVAL', 'an access key has 3 to 128 letters, digits and characters of "+.@_-"');
+}
+
+export function checkName(kind: AccountKind | 'provider', name: string): void {
   // The commands take lists of groups and policies with commas between them.
   const marks = kind === 'group' || kind === 'policy' ? '+=.@_-' : '+=,.@_-';
   if (!new RegExp(`^[\\w${marks}]{1,64}$`).test(name)) {
@@ -57,7 +61,7 @@ function checkLimit(count: number, limit: number, holder: string, items: string)
   if (count > limit) refuse('ENOSPC', `${holder} can have at most ${limit} ${items}`);
 }
 
-function checkNotBuiltIn(name: string): void {
+export function checkNotBuiltIn(name: string): void {
   if (BUILT_IN_POLICY_NAMES.includes(name)) {
     refuse('EINVAL', `the policy "${name}" is built in, and cannot be replaced or deleted`);
   }
@@ -299,7 +303,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
   }
 
   addKey({ id, secret, user, expiresSeconds, policy }: Parameters<AccountEdit['addKey']>[0]): AccessKey {
-    if (!KEY_ID.test(id)) refuse('EINVAL', 'an access key has 3 to 128 letters, digits and characters of "+.@_-"');
+    checkKeyId(id);
     if (secret.startsWith(SEALED_MARK)) refuse('EINVAL', 'a secret key cannot begin with a control character');
     if (this.accessKey(id) !== undefined) refuse('EEXIST', `the access key ${id} exists`);
     userNamed(this, user);

@@ -136,6 +136,9 @@ export const rootKeysKey = (): Buffer => settingKey('server-root-keys');
 /** This row holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
 export const serverSettingsKey = (): Buffer => settingKey('server-settings');
 
+/** This row holds, sealed, digests of what `ostraka apply` and `server --config` have applied. */
+export const appliedFactsKey = (): Buffer => settingKey('applied-facts');
+
 /** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */
 export const BACKUP_PREFIX = 'backup/';
 export const backupKey = (name: string): Buffer => settingKey(BACKUP_PREFIX + name);

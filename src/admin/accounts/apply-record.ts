@@ -1,0 +1,79 @@
+/**
+ * Records what the files of `ostraka apply` have said, so that a later run can tell a new wish from one that the
+ * operator has undone. A fact is the digest of a topic followed by that of its value. A value may be a secret key, so
+ * the row is sealed, and no answer lists it.
+ */
+import * as v from 'valibot';
+import { Mutex } from '../../base/async/mutex.js';
+import { about, flag, text, texts } from '../../base/data/schemas.js';
+import { crashOnBug } from '../../base/errors.js';
+import { readOnlyError } from '../../metadata/index/api/index-store.js';
+import { appliedFactsKey, decodeSetting, encodeSetting } from '../../metadata/index/schema/pool-rows.js';
+import type { Pool } from '../../pool/pool.js';
+import { operation } from '../api/operation.js';
+import { FACT_HALF_CHARACTERS, FILE_FACTS_MAX, RECORDED_FACTS_MAX } from '../limits.js';
+
+const fact = v.pipe(text, v.regex(new RegExp(`^[\\w-]{${2 * FACT_HALF_CHARACTERS}}$`)));
+const topicOf = (each: string): string => each.slice(0, FACT_HALF_CHARACTERS);
+
+/** Sealing may need a transaction of its own, so the row cannot be read and written in one. */
+const changing = new Mutex();
+
+/** Returns undefined if the row is damaged, or if the pool has lost the key of its secrets. */
+async function readFacts({ index, secrets }: Pool): Promise<string[] | undefined> {
+  const row = await index.get(appliedFactsKey());
+  if (row === undefined) return [];
+  try {
+    return secrets.open(decodeSetting(row)).split(' ');
+  } catch (error) {
+    crashOnBug(error);
+    return undefined;
+  }
+}
+
+/** It writes nothing if the row has the facts, so that a pool which is full or read-only can start. */
+async function storeFacts(
+  { index, secrets }: Pool,
+  before: ReadonlySet<string>,
+  facts: readonly string[],
+  replaces: boolean,
+): Promise<void> {
+  const given = new Set(facts);
+  const replaced = new Set(replaces ? facts.map(topicOf) : []);
+  const others = [...before].filter((each) => !given.has(each) && !replaced.has(topicOf(each)));
+  const after = [...others, ...given].slice(-RECORDED_FACTS_MAX);
+  if (after.length === before.size && after.every((each) => before.has(each))) return;
+
+  if (!index.writable) throw readOnlyError('EROFS');
+  const row = encodeSetting(await secrets.seal(after.join(' ')));
+  await index.transact((tx) => tx.put(appliedFactsKey(), row));
+  await index.durable();
+}
+
+export const applyRecordOperation = operation({
+  name: 'apply-record',
+  summary: 'Look up or record the digests of what "ostraka apply" has applied',
+  access: 'token',
+  route: 'accounts',
+  changes: ({ store }) => store !== undefined,
+  discloses: true,
+  request: {
+    facts: v.pipe(v.array(fact), v.maxLength(FILE_FACTS_MAX)),
+    store: about(
+      '`replace` also forgets the other values of their topics.',
+      v.optional(v.picklist(['add', 'replace'])),
+    ),
+  },
+  answer: v.object({
+    known: about('Those of the facts that were recorded before.', texts),
+    lost: about('The record could not be read.', flag),
+  }),
+  audit: { fields: ['store'] },
+  run: ({ pool }, { facts, store }) =>
+    changing.enqueue(async () => {
+      const recorded = await readFacts(pool);
+      const before = new Set(recorded);
+      if (store !== undefined) await storeFacts(pool, before, facts, store === 'replace');
+      return { known: facts.filter((each) => before.has(each)), lost: recorded === undefined };
+    }),
+});

@@ -1,0 +1,150 @@
+/**
+ * Reads a YAML file into values that know their lines, and collects the mistakes that its readers find. Every scalar
+ * stays text, so that a user called 007 or "no" keeps that name.
+ */
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument } from 'yaml';
+import { asOperatingError, refuse } from '../../../base/errors.js';
+import { present } from '../../shared/values.js';
+
+/** Aliases of aliases could otherwise make a small file stand for billions of values. */
+const VALUES_MAX = 200_000;
+
+export interface Value {
+  /** For the value of a field, the line of its name. */
+  readonly line: number;
+  readonly content: string | Value[] | Map<string, Value>;
+}
+
+export interface Mistake {
+  readonly line: number;
+  readonly message: string;
+}
+
+export interface Located<T> {
+  readonly line: number;
+  readonly value: T;
+}
+
+/** @throws OperatingError, which becomes a mistake in the value's line */
+export type Reader<T> = (value: Value, name: string) => T | Promise<T>;
+export type Fields<Readers> = {
+  readonly [Name in keyof Readers]?: Readers[Name] extends (...given: never) => infer T ? Located<Awaited<T>> : never;
+};
+
+export function textOf({ content }: Value): string {
+  if (typeof content !== 'string') refuse('EINVAL', 'expected a single value');
+  return content === '' ? refuse('EINVAL', 'the value is missing') : content;
+}
+
+/** A single value counts as a list of one. */
+export const itemsOf = (value: Value): Value[] => (Array.isArray(value.content) ? value.content : [value]);
+
+export function plainOf({ content }: Value): unknown {
+  if (typeof content === 'string') return content;
+  if (Array.isArray(content)) return content.map(plainOf);
+  return Object.fromEntries([...content].map(([name, value]) => [name, plainOf(value)]));
+}
+
+export function sentenceOf(thrown: unknown): string {
+  const { message, path, hint } = asOperatingError(thrown);
+  const cause = message.replace(/\.$/, '');
+  return present(path === undefined ? `${cause}.` : `${cause} (${path}).`, hint).join(' ');
+}
+
+export class YamlFile {
+  readonly mistakes: Mistake[] = [];
+  /** It is empty if the text is not YAML. */
+  readonly root: Value = { line: 1, content: '' };
+  readonly #lines = new LineCounter();
+  readonly #anchors = new Map<string, { readonly content: Value['content']; readonly values: number }>();
+  #values = 0;
+
+  constructor(text: string) {
+    // A pretty error quotes the file, which may be one with secrets that was named by mistake.
+    const options = { schema: 'failsafe', lineCounter: this.#lines, prettyErrors: false, uniqueKeys: false } as const;
+    const { contents, errors, warnings } = parseDocument(text.replace(/\r\n?/g, '\n'), options);
+    for (const { code, pos, message } of [...errors, ...warnings]) {
+      const cause = code === 'MULTIPLE_DOCS' ? 'a second document begins here' : message.replace(/: ".*/s, '');
+      this.note(this.#lines.linePos(pos[0]).line, `this is not valid YAML: ${cause}.`);
+    }
+    if (this.mistakes.length === 0) this.root = this.#convert(contents, this.#lineOf(contents, 1));
+  }
+
+  note(line: number, message: string): void {
+    const isRepeated = this.mistakes.at(-1)?.line === line && this.mistakes.at(-1)?.message === message;
+    if (!isRepeated) this.mistakes.push({ line, message });
+  }
+
+  /** Reads a mapping whose names the user chooses. An entry with a mistake is left out. */
+  async entries<T>({ content, line }: Value, read: Reader<T>): Promise<Map<string, Located<T>>> {
+    const found = new Map<string, Located<T>>();
+    if (!(content instanceof Map)) {
+      if (content !== '') this.note(line, 'expected lines of the form "name: value", without a dash before them.');
+      return found;
+    }
+    for (const [name, each] of content) {
+      try {
+        found.set(name, { line: each.line, value: await read(each, name) });
+      } catch (thrown) {
+        this.note(each.line, `${name}: ${sentenceOf(thrown)}`);
+      }
+    }
+    return found;
+  }
+
+  /** Reads a mapping with known names, all of which are optional. */
+  async fields<Readers extends Record<string, Reader<unknown>>>(
+    value: Value,
+    readers: Readers,
+  ): Promise<Fields<Readers>> {
+    const known = new Map(Object.entries(readers));
+    const found = await this.entries(value, (each, name) => {
+      const read =
+        known.get(name) ?? refuse('EINVAL', 'there is no such field', `Use ${[...known.keys()].join(', ')}.`);
+      return read(each, name);
+    });
+    return Object.fromEntries(found) as Fields<Readers>;
+  }
+
+  #lineOf(node: unknown, fallback: number): number {
+    return isNode(node) && node.range ? this.#lines.linePos(node.range[0]).line : fallback;
+  }
+
+  #convert(node: unknown, line: number): Value {
+    const before = this.#values;
+    this.#values++;
+    const content = this.#contentOf(node, line);
+    if (isNode(node) && node.anchor !== undefined) {
+      this.#anchors.set(node.anchor, { content, values: this.#values - before });
+    }
+    return { line, content };
+  }
+
+  #contentOf(node: unknown, line: number): Value['content'] {
+    if (isAlias(node)) return this.#resolve(node.source, line);
+    if (isSeq(node)) return node.items.map((item) => this.#convert(item, this.#lineOf(item, line)));
+    if (!isMap(node)) return isScalar(node) && typeof node.value === 'string' ? node.value : '';
+
+    const fields = new Map<string, Value>();
+    for (const { key, value } of node.items) {
+      const keyLine = this.#lineOf(key, line);
+      const { content: name } = this.#convert(key, keyLine);
+      if (typeof name !== 'string' || name === '') this.note(keyLine, 'expected a name before the colon.');
+      else if (fields.has(name)) this.note(keyLine, `${name}: it is already given in line ${fields.get(name)?.line}.`);
+      else fields.set(name, this.#convert(value, keyLine));
+    }
+    return fields;
+  }
+
+  #resolve(alias: string, line: number): Value['content'] {
+    const anchor = this.#anchors.get(alias);
+    if (anchor === undefined) {
+      this.note(line, 'no anchor of this name comes before. Put quotes around a text that begins with *.');
+      return '';
+    }
+    this.#values += anchor.values;
+    if (this.#values <= VALUES_MAX) return anchor.content;
+    this.note(line, `the aliases stand for more than ${VALUES_MAX} values.`);
+    return '';
+  }
+}
