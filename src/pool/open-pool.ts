@@ -204,6 +204,8 @@ class PoolOpener {
     /** The pool is read-only, for whatever reason. */
     const unwritable = readOnly || !quorum.writable || damage !== undefined;
     wiring.namespace = namespace;
+    // The services keep this up to date, but a read-only pool has none.
+    diskSet.parityMin = Math.min(...namespace.classes.defined.all().map(({ m }) => m));
     // Parts close in reverse order, so the mark follows the namespace's last write. See `cleanStopKey`.
     this.#closing.push(() => markCleanStop(wiring.services, index, lastStop, log));
     this.#closing.push(() => namespace.close());

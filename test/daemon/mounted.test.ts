@@ -115,6 +115,21 @@ t.test('a folder above the mount point gets another name', { skip: longOnly }, a
   t.same(await readdir(join(after, 'mnt')), []);
 });
 
+t.test('a restart does not take a bind mount for the mount that was removed', { skip: longOnly }, async (t) => {
+  const pool = await TestPool.create(t);
+  const other = join(pool.root, 'other');
+  await mkdir(other);
+  await pool.mount();
+  await run('mount', ['--bind', pool.mountpoint, other]);
+  try {
+    await run('umount', ['-i', pool.mountpoint]);
+    await pool.ostraka(['restart', pool.name], { mayFail: true });
+    t.match(await pool.status(), { problems: [{ code: 'detached' }] });
+  } finally {
+    await run('umount', ['-il', other]);
+  }
+});
+
 t.test('a mount that is mounted elsewhere, too', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const other = join(pool.root, 'other');

@@ -153,7 +153,10 @@ export interface Host {
   readonly audit: AuditLog;
   readonly status: () => Promise<StatusReport>;
   /** The console's operator. */
-  readonly operator: { set(wanted?: { readonly name: string; readonly password: string }): Promise<void> };
+  readonly operator: {
+    name(): Promise<string | undefined>;
+    set(wanted?: { readonly name: string; readonly password: string }): Promise<void>;
+  };
   /** The pool is that of `ostraka server`. */
   readonly isServer: boolean;
   readonly metrics: { text(): Promise<string>; history(after: number | undefined): Promise<TrafficHistory> };

@@ -17,6 +17,8 @@ import { SERVED_BACKUP } from '../../pool/process/launch.js';
 import type { Client } from '../operations.js';
 import { reachDaemon } from '../socket/control-client.js';
 
+const DAEMON_EXIT_MS = 60_000;
+
 /** With the last two, /proc hides another user's process, which has got the same pid. */
 const NO_SUCH_PROCESS: readonly string[] = ['ENOENT', 'ESRCH', 'EACCES', 'EPERM'];
 const EXIT_POLL_MS = 20;
@@ -230,6 +232,18 @@ export async function cleanDeadMount({ lastMountpoint }: PoolDefinition): Promis
 /** Resolves when the process has exited, even if it is still a zombie. In a container, process 1 may never reap it. */
 export async function waitForExit(pid: number): Promise<void> {
   while (await runs(pid)) await systemClock.sleep(EXIT_POLL_MS);
+}
+
+/**
+ * Waits for the exit of a daemon that has closed its pool and reported its pid. If it runs in another PID namespace,
+ * that number may belong to any process here.
+ */
+export async function waitForDaemonExit(pid: number): Promise<void> {
+  const title = await processTitle(pid);
+  // A process that is exiting has no title any more, and neither has a thread of the kernel.
+  if (pid === process.pid || (title !== '' && !title.includes('ostraka'))) return;
+  const endMs = systemClock.monotonicMs() + DAEMON_EXIT_MS;
+  while (systemClock.monotonicMs() < endMs && (await runs(pid))) await systemClock.sleep(EXIT_POLL_MS);
 }
 
 /** Returns whether the process exists and is not a zombie. */

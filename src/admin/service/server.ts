@@ -1,7 +1,7 @@
 /** The operations behind `ostraka server`, and the operator's password. */
 import * as v from 'valibot';
 import { about, text, texts } from '../../base/data/schemas.js';
-import { refuse } from '../../base/errors.js';
+import { refuse, ignoreFailure } from '../../base/errors.js';
 import { serverOptionsSchema } from '../../pool/config/server-settings.js';
 import type { Service, ServerControl } from '../api/host.js';
 import { nothing, operation, serviceOperation } from '../api/operation.js';
@@ -54,7 +54,14 @@ export const serverOperations = [
     access: 'named',
     changes: true,
     route: 'accounts',
-    request: { operator: v.optional(v.strictObject({ name: text, password: text })) },
+    request: {
+      operator: v.optional(
+        v.strictObject({
+          name: about('The default is the present name, or "admin".', v.optional(text)),
+          password: text,
+        }),
+      ),
+    },
     answer: v.object({
       name: about('It is null if only a link or a provider signs the operator in.', v.nullable(text)),
     }),
@@ -63,8 +70,10 @@ export const serverOperations = [
       if (isServer) {
         refuse('EINVAL', 'the operator of this pool is the root user of "ostraka server"', 'Change its two variables.');
       }
-      await operator.set(request.operator);
-      return { name: request.operator?.name ?? null };
+      const name = request.operator?.name ?? (await operator.name().catch(ignoreFailure)) ?? 'admin';
+      const wanted = request.operator && { ...request.operator, name };
+      await operator.set(wanted);
+      return { name: wanted?.name ?? null };
     },
   }),
 ];

@@ -134,6 +134,10 @@ function addParameter(
   return added.attributeName();
 }
 
+const declaredParameters = new WeakMap<Command, readonly Added[]>();
+
+export const parametersOf = (command: Command): readonly Added[] => declaredParameters.get(command) ?? [];
+
 function declaring(worksRemotely: boolean) {
   return <const T extends Takes>(
     names: string,
@@ -145,6 +149,7 @@ function declaring(worksRemotely: boolean) {
       (parent, context, hidden) => {
         const added = addCommand(parent, names, description, help, hidden);
         const parameters = addParameters(added, takes, declared, worksRemotely);
+        declaredParameters.set(added, parameters);
         watchOptions(added);
         return added.action(async () => {
           const invocation = await begin(context, added, parameters, declared, worksRemotely);

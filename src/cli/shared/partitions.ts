@@ -23,7 +23,7 @@ const WORKS_WITHOUT_NODE = /^(status|events|audit|alert|settings)\b/;
  * The pool is no cluster (EINVAL), its daemon is too old for the request (EPROTO, or ENOENT over HTTP), or the caller
  * may not ask (EACCES). After any other failure, a command for the whole cluster would run for partition 0 alone.
  */
-const ignoreNoScope = ignoreCodes('EINVAL', 'EPROTO', 'ENOENT', 'EACCES');
+export const ignoreNoScope = ignoreCodes('EINVAL', 'EPROTO', 'ENOENT', 'EACCES');
 
 interface Cluster {
   readonly cluster: string;

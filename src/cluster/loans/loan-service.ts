@@ -15,7 +15,9 @@ import { proveLoss, type LostFileOptions } from '../../engine/durability/recover
 const LOAN_SERVICE = 'loans';
 
 export interface LoanServiceOptions {
-  readonly pool: Omit<LostFileOptions, 'clock'> & { readonly members?: ParityService | undefined };
+  readonly pool: Omit<LostFileOptions, 'clock'> & {
+    readonly members?: (ParityService & { parityOfOthers: number | undefined }) | undefined;
+  };
   readonly leadership: Leadership;
   readonly stores: OtherStores & { close(): void };
   readonly peers: Peers;
@@ -64,8 +66,16 @@ export async function serveLoans({
   const ownCode = (): Code | undefined =>
     pool.namespace.metadataStore.classes.areUsed ? pool.diskSet.membership : undefined;
   const parity = new Caller<ParityService>(peers, LOAN_SERVICE);
-  const stopSpreading = spreadParity(peers, ownCode, async (to, code) =>
-    to === partition ? undefined : parity.call(to, 'raiseParity', code),
+  const { members } = pool;
+  const noteConfirmed = (m: number): void => {
+    if (members !== undefined) members.parityOfOthers = Math.max(m, members.parityOfOthers ?? 0);
+  };
+  noteConfirmed(pool.diskSet.membership.m);
+  const stopSpreading = spreadParity(
+    peers,
+    ownCode,
+    async (to, code) => (to === partition ? undefined : parity.call(to, 'raiseParity', code)),
+    noteConfirmed,
   );
   return {
     async close() {

@@ -18,19 +18,28 @@ export interface ParityService {
 /**
  * Tells every partition of this one's code, until each has confirmed it. Returns the function that stops this.
  * @param ownCode returns undefined while the code is that of the whole cluster's creation
+ * @param onConfirmed gets the parity that all partitions have
  */
 export function spreadParity(
   { view, clock }: Peers,
   ownCode: () => Code | undefined,
   tell: (partition: number, code: Code) => Promise<void>,
+  onConfirmed: (parity: number) => void,
 ): () => void {
   /** The parity that each partition has confirmed, or is being told. */
   const told = new Map<number, number>();
+  const confirmed = new Map<number, number>();
+  const tellOne = async (partition: number, code: Code): Promise<void> => {
+    await tell(partition, code);
+    confirmed.set(partition, code.m);
+    const parities = partitionsOf(view).map((each) => confirmed.get(each) ?? 0);
+    onConfirmed(Math.min(...parities));
+  };
   return repeatEvery(clock, POLL_MS, () => {
     const { k = 0, m = 0 } = ownCode() ?? {};
     for (const partition of partitionsOf(view).filter((each) => (told.get(each) ?? 0) < m)) {
       told.set(partition, m);
-      tell(partition, { k, m }).catch((thrown: unknown) => {
+      tellOne(partition, { k, m }).catch((thrown: unknown) => {
         // The cluster's status reports a partition that cannot be changed.
         ignoreFailure(thrown);
         told.delete(partition);

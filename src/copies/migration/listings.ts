@@ -3,6 +3,7 @@
  * with its oldest entry, and has at most the newest KEY_VERSIONS_MAX.
  */
 import { Buffer } from 'node:buffer';
+import { inParallel } from '../../base/async/in-parallel.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { parseQuery } from '../../frontend/s3/protocol/request-uri.js';
 import { parseTimestamp } from '../../frontend/s3/protocol/timestamp.js';
@@ -13,6 +14,7 @@ import { KEY_VERSIONS_MAX, PAGE_ENTRIES, RUNS_MAX, SHORT_PAGE_ENTRIES } from './
 import { etagOf, headerOf, ifAbsent, Refusal, type Request, type Source } from './source.js';
 
 export const NULL_ID = 'null';
+const PROBES_AT_ONCE = 8;
 
 /** A version or a delete marker at the source. */
 export interface SourceVersion {
@@ -256,6 +258,57 @@ async function* skippedKeys(
   }
 }
 
+function directoriesOf(key: string): string[] {
+  const slashes = [...key.matchAll(/(?<=[^/])\//g)];
+  return slashes.map(({ index }) => key.slice(0, index));
+}
+
+/** Returns the null version of a key, if that is its current one and has content. */
+async function unlistedObject({ source, name }: SourceBucket, key: string): Promise<SourceVersion | undefined> {
+  const response = await source.head({ path: `/${name}/${key}` }).catch((thrown: unknown) => {
+    // The keys may be allowed to read only what lies below it.
+    if (!(thrown instanceof Refusal) || ![403, 404, 405].includes(thrown.status)) throw thrown;
+  });
+  if (response === undefined) return undefined;
+  const size = Number(headerOf(response, 'content-length') ?? 0);
+  const id = headerOf(response, 'x-amz-version-id') || NULL_ID;
+  if (size === 0 || id !== NULL_ID) return undefined;
+  const modifiedMs = Date.parse(headerOf(response, 'last-modified') ?? '') || 0;
+  const etag = etagOf(response) ?? '';
+  return {
+    key,
+    id,
+    size,
+    modifiedMs,
+    etag,
+    isMarker: false,
+    isLatest: true,
+    storageClass: 'STANDARD',
+    listed: undefined,
+  };
+}
+
+/**
+ * Once SeaweedFS has `a/b`, it lists the object `a` as `a/` or not at all, but still serves it. This asks for each
+ * directory of a page by its name.
+ * @param previous the last key of the page before
+ */
+async function withHiddenObjects(
+  bucket: SourceBucket,
+  entries: readonly SourceVersion[],
+  previous: string,
+): Promise<SourceVersion[]> {
+  const directories = new Set(entries.flatMap(({ key }) => directoriesOf(key)));
+  for (const key of directoriesOf(previous)) directories.delete(key);
+  const hidden: SourceVersion[] = [];
+  await inParallel([...directories], PROBES_AT_ONCE, async (key) => {
+    const found = await unlistedObject(bucket, key);
+    if (found !== undefined) hidden.push(found);
+  });
+  const misnamed = new Set(hidden.map(({ key }) => `${key}/`));
+  return [...hidden, ...entries.filter(({ key, size }) => size === 0 || !misnamed.has(key))];
+}
+
 /** Yields the histories of the source's keys, in sorted batches. It reads one page ahead. */
 export async function* sourceKeys(
   bucket: SourceBucket,
@@ -271,11 +324,14 @@ export async function* sourceKeys(
     });
   const sorted = (batch: KeyPair[]): KeyPair[] => batch.sort((a, b) => compare(a.key, b.key));
   let start = '';
+  let previous = options.prefix ?? '';
   for (let reading: Promise<Page> | undefined = readPage(bucket, fixed); reading !== undefined;) {
     const { entries, next }: Page = await reading;
     reading = next && readPage(bucket, { ...fixed, ...next });
     reading?.catch(ignoreFailure);
-    for (const entry of entries) {
+    const all = bucket.source.isSeaweedfs ? await withHiddenObjects(bucket, entries, previous) : entries;
+    previous = entries.at(-1)?.key ?? previous;
+    for (const entry of all) {
       // A server may repeat versions at the start of a page.
       const history = histories.get(entry.key) ?? new Map<string, SourceVersion>();
       if (history.size < KEY_VERSIONS_MAX) history.set(entry.id, entry);

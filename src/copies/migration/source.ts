@@ -246,7 +246,17 @@ export class Source {
   }
 
   async head(request: Request): Promise<IncomingMessage> {
-    return (await this.retrying(() => this.send({ ...request, method: 'HEAD' }))).resume();
+    try {
+      const response = await this.retrying(() => this.send({ ...request, method: 'HEAD' }));
+      return response.resume();
+    } catch (thrown) {
+      if (!this.isSeaweedfs || !(thrown instanceof Refusal) || thrown.status !== 404) throw thrown;
+      // SeaweedFS finds an object that is also a prefix only for a GET. That succeeds for a mere prefix too.
+      const response = await this.retrying(() => this.send(request));
+      response.destroy();
+      if (Number(headerOf(response, 'content-length')) > 0) return response;
+      throw thrown;
+    }
   }
 }
 

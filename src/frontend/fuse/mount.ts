@@ -168,10 +168,10 @@ export class FuseMount implements Mount {
   /** @internal Use `mountFuse` or `takeOverFuse`. */
   constructor(mountpoint: string, entry: MountEntry | undefined, fd: number, options: MountOptions) {
     this.mountpoint = mountpoint;
-    this.#entry = entry;
     this.#fd = fd;
     this.#namespace = options.namespace;
     this.#state = options.state;
+    this.#recordEntry(entry);
     this.#byHelper = options.byHelper ?? !mayMount();
     this.#channel = new FuseChannel({
       fd,
@@ -269,7 +269,7 @@ export class FuseMount implements Mount {
     // meanwhile.
     const restored =
       before === undefined || this.#byHelper ? undefined : await restoreMount(before, this.#fd).catch(ignoreFailure);
-    this.#entry = restored ?? this.#entry;
+    this.#recordEntry(restored);
     if (restored === undefined && (await this.#endsWithin(END_LIMIT_MS))) return this.closed;
     const state = restored === undefined ? `; it is no longer at ${this.mountpoint}` : '';
     throw mountedElsewhere(this.mountpoint, [`perhaps in a container, or detached with files still open${state}`]);
@@ -277,6 +277,12 @@ export class FuseMount implements Mount {
 
   #endsWithin(ms: number): Promise<boolean> {
     return Promise.race([this.#ended.promise.then(() => true), this.#clock.sleep(ms).then(() => false)]);
+  }
+
+  #recordEntry(entry: MountEntry | undefined): void {
+    if (entry === undefined) return;
+    this.#entry = entry;
+    if (this.#state !== undefined) this.#state.mountId = Number(entry.id);
   }
 
   place(): Promise<string | undefined> {
@@ -465,8 +471,10 @@ export async function takeOverFuse(
   const own = (await mountTable()).filter(
     ({ type, source }) => type === MOUNT_TYPE && source === (options.source ?? MOUNT_SUBTYPE),
   );
-  // Another user's pool may have the same name, and a bind mount of one directory may be all that is left.
-  const renamed = own.length === 1 && own[0]?.root === '/' ? own[0] : undefined;
+  // Another user's pool may have the same name, and a bind mount may be all that is left.
+  const isOriginal = ({ id }: MountEntry): boolean =>
+    state.mountId === 0 ? own.length === 1 : Number(id) === state.mountId;
+  const renamed = own.find((entry) => entry.root === '/' && isOriginal(entry));
   const mount = new FuseMount(
     mountpoint,
     own.findLast((entry) => entry.mountpoint === mountpoint) ?? renamed,

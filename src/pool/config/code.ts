@@ -50,25 +50,6 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
   }
 }
 
-/**
- * Says in a sentence how many zones the data can lose. It assumes the worst placement, in which a zone holds as many
- * shards as it may.
- * @param zones the zone of each disk; undefined means a zone of its own
- */
-export function describeZoneLoss({ m }: Code, zones: readonly (string | undefined)[]): string {
-  const sizes = new Map<string | number, number>();
-  for (const [index, zone = index] of zones.entries()) sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
-  let lost = 0;
-  let shards = 0;
-  for (const size of [...sizes.values()].sort((a, b) => b - a)) {
-    shards += Math.min(size, Math.max(m, 1));
-    if (shards <= m) lost++;
-  }
-  const unnamed = zones.includes(undefined) ? ' A disk without a zone counts as a zone of its own.' : '';
-  if (lost === 0) return `No zone may be lost: the data has no redundancy.${unnamed}`;
-  return `Any ${lost} of the ${sizes.size} zones may be lost without losing data.${unnamed}`;
-}
-
 /** The voters of a new pool. */
 export interface VoterPlan {
   /** Indexes of the data disks that vote. */

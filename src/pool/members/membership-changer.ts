@@ -69,6 +69,8 @@ export interface NewDisk {
 }
 
 export class MembershipChanger {
+  /** In a cluster: the parity of the other partitions' indexes. After a rise, it lags until all have confirmed it. */
+  parityOfOthers: number | undefined;
   readonly #options: MembershipChangerOptions;
   readonly #changing = new Mutex();
   readonly #task: Task;

@@ -25,7 +25,7 @@ import { SUPERBLOCK_FILE } from '../../data/disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../metadata/quorum/format/voter-format.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { checkCandidate, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
-import { checkCode, defaultCode, describeZoneLoss, planVoters, type VoterPlan } from '../config/code.js';
+import { checkCode, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../members/devices.js';
@@ -40,6 +40,7 @@ import {
 import { openPlace, placeOpener, capacityAt } from '../../data/disk/places.js';
 import { indexRisks } from '../members/index-risks.js';
 import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
+import { describeZoneLoss } from '../members/zone-loss.js';
 import { previewCodes, type SpacePreview } from './space-preview.js';
 
 export interface CreateOptions {
@@ -202,9 +203,10 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   }
   await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
-  warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
+  const placed = disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) }));
+  warnings.push(...(await sharedDeviceWarnings(placed)));
   warnings.push(...indexRisks(membership), ...storeWarnings, ...unusable);
-  if (stores.length > 0 || zones.size > 0) notes.push(describeZoneLoss(code, zoneOf));
+  if (stores.length > 0 || zones.size > 0) notes.push(await describeZoneLoss(code, placed));
   if (removed.length > 0) {
     notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
   }

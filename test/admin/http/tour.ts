@@ -114,6 +114,7 @@ async function targets(
     buckets: [bucket],
   });
   await call('target-add', { name: 'far', kind: 's3', url, credentials });
+  await call('target-set', { name: 'hook', batch: null });
   await call('target-test', { name: 'hook', connectOnly: true });
   await call('notification-set', {
     bucket,
@@ -272,6 +273,7 @@ async function backups(call: Call): Promise<void> {
     new Secret(systemRandom.bytes(256)),
   );
   await call('backup-add', { name, ...store, ...keys, path: '/photos/inside', keep: { daily: 2 }, limit: 1e9 });
+  await call('backup-set', { name, keep: { weekly: 1 }, limit: null });
   await call('backup-run', { name });
   await call('backup-change-key', {
     name,

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { refuse } from '../../../src/base/errors.js';
+import { storedName } from '../../../src/base/printable.js';
 import { ACCESS_ACL, encodeAcl } from '../../../src/engine/namespace/api/acl.js';
 import { isLifecycleHeld } from '../../../src/engine/namespace/api/lifecycle.js';
 import type { Bucket } from '../../../src/engine/namespace/api/object-store.js';
@@ -351,4 +352,20 @@ t.test('an interrupted restore blocks nothing, and continues', async (t) => {
     t.same([await namespace.mirrors.all(), namespace.metadataStore.counters.usedBytes], [[], usedBytes]);
     await checkRows(index);
   }
+});
+
+t.test('several paths are copied and restored over ssh, in any spelling', async (t) => {
+  const { nas, vault } = await pair(t);
+  const decomposed = 'Zu\u0308rich';
+  for (const name of ['a', 'b', decomposed]) await nas.write('file', 10, await mkdir(nas, ROOT, storedName(name)));
+  await nas.copy();
+  await restoreTo(nas, 'two', { included: [['a', 'file'], ['Z\u00fcrich']] });
+  t.equal(Object.keys(await nas.tree('two')).length, 5);
+  t.ok(await inoAt(nas.pool, `two/${storedName(decomposed)}/file`));
+
+  await nas.define({ included: [['a'], ['b']] });
+  t.match(await nas.copy(), { is_full: true }, 'the whole tree is no base for some of it');
+  await nas.write('more', 10, await inoAt(nas.pool, 'b'));
+  t.match(await nas.copy(), { is_full: false });
+  t.equal(Object.keys(await vault.tree('copy')).length, 6);
 });

@@ -4,6 +4,8 @@ import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { sourceKeys, withCurrentLast } from '../../../src/copies/migration/listings.js';
 import { Source } from '../../../src/copies/migration/source.js';
+import { migrate } from '../../copies/migration/support.js';
+import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { startSeaweedfs } from './servers.js';
 import { runSuite } from './suite.js';
@@ -11,6 +13,41 @@ import { runSuite } from './suite.js';
 t.test('SeaweedFS', { skip: lacksS3Program('weed'), timeout: 900_000 }, async (t) => {
   const { endpoint, credentials } = await startSeaweedfs(t);
   await runSuite(t, { endpoint, credentials });
+  await t.test('an object that is also a prefix is copied', async (t) => {
+    const ours = await S3Pool.create(t, { disks: 3 });
+    const theirs = ours.clientFor(
+      { ...credentials },
+      { endpoint, maxAttempts: 8, requestChecksumCalculation: 'WHEN_REQUIRED' },
+    );
+    const objects = Object.entries({
+      logs: 'summary',
+      'logs.txt': 'text',
+      'logs/today': 'lines',
+      typed: 'a',
+      'typed/b': 'b',
+    });
+    for (const Bucket of ['flat', 'versioned']) {
+      await theirs.send(new s3.CreateBucketCommand({ Bucket }));
+      for (const [Key, Body] of objects) {
+        // SeaweedFS lists such an object only if it has a type.
+        const ContentType = Key === 'typed' ? 'text/plain' : undefined;
+        await theirs.send(new s3.PutObjectCommand({ Bucket, Key, Body, ContentType }));
+      }
+      if (Bucket === 'versioned') {
+        await theirs.send(
+          new s3.PutBucketVersioningCommand({ Bucket, VersioningConfiguration: { Status: 'Enabled' } }),
+        );
+      }
+      for (const more of [[], ['--delete']]) {
+        const { code, problems } = await migrate(ours.pool, endpoint, credentials, '--bucket', Bucket, ...more);
+        t.same([code, problems], [0, []]);
+      }
+      for (const [Key, text] of objects) {
+        const { Body } = await ours.client.send(new s3.GetObjectCommand({ Bucket, Key }));
+        t.equal(await Body?.transformToString(), text);
+      }
+    }
+  });
   await t.test('each version is listed once, wherever a page ends', async (t) => {
     const client = new s3.S3Client({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true });
     const Bucket = 'pages';

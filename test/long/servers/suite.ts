@@ -314,7 +314,8 @@ export async function runSuite(t: Test, server: Server, { lacks = [] }: Traits =
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
   } as const;
-  const theirs = ours.clientFor({ ...credentials }, { endpoint: backEnd, region, ...checksums });
+  // SeaweedFS can answer with 500 while it creates the volumes of a bucket.
+  const theirs = ours.clientFor({ ...credentials }, { endpoint: backEnd, region, maxAttempts: 8, ...checksums });
   const address = (bucket: string): string => `s3://${bucket}?endpoint=${endpoint}&region=${region}&profile=${profile}`;
   for (const part of [migration, replication, backup]) {
     await t.test(part.name, { timeout: 600_000 }, (t) => part(t, { server, ours, theirs, address, lacks }));

@@ -71,14 +71,17 @@ export class PoolSurvival {
     const survives = Math.min(
       this.#domains.survived([indexSpread(this.pool.diskSet.membership)]),
       this.#secrets(this.#domains, []),
+      // A recovery needs all partitions.
+      this.pool.members?.parityOfOthers ?? Infinity,
     );
     return { survives, survives_now: Math.min(survives, this.#indexNow(this.#domains)) };
   }
 
   get details(): SurvivalDetails {
+    const awaitsOthers = (this.pool.members?.parityOfOthers ?? Infinity) < this.pool.diskSet.membership.m;
     return {
       known: this.#isKnown,
-      counting: this.pool.contents.isOutdated,
+      counting: this.pool.contents.isOutdated || awaitsOthers,
       zones_may_fail: this.#zones(),
       on_one_device: this.#isOnOneDevice,
     };

@@ -133,8 +133,8 @@ export async function refuseMountpoint(session: Session, address: string): Promi
 }
 
 /** A daemon of an earlier release knows only `path`. */
-export const pathFields = (paths: readonly string[]): { path?: string | undefined; paths?: string[] } =>
-  paths.length > 1 ? { paths: [...paths] } : { path: paths[0] };
+export const pathFields = (paths: readonly string[]): { path: string; paths?: string[] } =>
+  paths.length > 1 ? { path: '/', paths: [...paths] } : { path: paths[0] ?? '/' };
 
 export async function existingPaths(session: Session, client: Client, texts: readonly string[]): Promise<string[]> {
   const paths: string[] = [];

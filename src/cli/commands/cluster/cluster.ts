@@ -2,7 +2,7 @@
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { refuseNodeMounts } from '../../../admin/client/node-mount-client.js';
-import { waitForExit } from '../../../admin/client/pool-status.js';
+import { waitForDaemonExit } from '../../../admin/client/pool-status.js';
 import { must } from '../../../base/assert.js';
 import { systemRandom, systemClock } from '../../../base/async/clock.js';
 import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
@@ -15,7 +15,7 @@ import { checkNode, removeNode, preferNode } from '../../../cluster/registry/cha
 import { partitionsOf, readRegistry, type Registry } from '../../../cluster/registry/registry.js';
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
-import { checkCode, defaultCode, describeZoneLoss } from '../../../pool/config/code.js';
+import { checkCode, defaultCode } from '../../../pool/config/code.js';
 import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
 import {
   checkCertificate,
@@ -64,6 +64,7 @@ import { partitionCommands } from './partition.js';
 import { scope } from './scope.js';
 import { status } from './status.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
+import { describeZoneLoss } from '../../../pool/members/zone-loss.js';
 import { forEach } from '../../shared/parameters.js';
 
 const POLL_MS = 100;
@@ -116,7 +117,8 @@ Example:
     createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }),
   );
   const warnings = [...etcdWarnings(etcd), ...found];
-  const notes = [describeZoneLoss(code, zones)];
+  const placed = disks.map(({ address, zone }) => ({ directory: address, zone, fileSystem: undefined }));
+  const notes = [await describeZoneLoss(code, placed)];
   output.warnings(warnings);
   output.line(
     `Cluster "${name}" is ready: ` +
@@ -482,7 +484,7 @@ async function stopNode({ folders }: Context, name: string): Promise<void> {
   await withDaemon(folders, await readDefinition(folders, name), async (client) => {
     // A node that closes the connection is stopping already.
     const answer = await client?.request({ verb: 'stop', lazy: false }).catch(ignoreCodes('ECONNRESET'));
-    if (answer !== undefined) await waitForExit(answer.pid);
+    if (answer !== undefined) await waitForDaemonExit(answer.pid);
   });
 }
 

@@ -19,7 +19,12 @@ const POLL_MS = 500;
 /** A count of the largest pools takes minutes. Until it ends, the status errs on the low side. */
 const POLLS_MAX = 240;
 
-function otherPartitions({ cluster, pool }: StatusReport): { partition: number; name: string }[] {
+interface Partition {
+  readonly pool: string;
+  readonly cluster?: { readonly name: string; readonly partitions: number } | undefined;
+}
+
+function otherPartitions({ cluster, pool }: Partition): { partition: number; name: string }[] {
   if (cluster === undefined) return [];
   const all = partitionNames(cluster).map((name, partition) => ({ partition, name }));
   return all.filter(({ name }) => name !== pool);
@@ -61,12 +66,12 @@ async function watchDrain({ output }: Context, client: Client, disks: readonly N
  */
 export async function finishInOtherPartitions(
   context: Context,
-  status: StatusReport,
+  own: Partition,
   kind: 'heal' | 'drain',
   watch?: (client: Client, partition: number) => Promise<void>,
 ): Promise<void> {
   let failure: OperatingError | undefined;
-  for (const { partition, name } of otherPartitions(status)) {
+  for (const { partition, name } of otherPartitions(own)) {
     await withPool(context, name, kind, async (client) => {
       context.output.note(`Waiting for the ${kind} of pool "${name}"…`);
       // A run that ended before the change proves nothing.

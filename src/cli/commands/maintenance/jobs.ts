@@ -16,11 +16,12 @@ import { isActive } from '../../../engine/durability/jobs/progress.js';
 import type { FullScrubResult } from '../../../engine/durability/metadata/full-scrub.js';
 import { isWaitingMount } from '../../../frontend/fuse/stale-mount.js';
 import type { DiskReport } from '../../../admin/monitoring/api/status-report.js';
-import { remoteCommand } from '../../shared/command.js';
+import { remoteCommand, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
+import { ignoreNoScope } from '../../shared/partitions.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
 import { RATE, paceHelp, PRIORITY, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
@@ -241,6 +242,20 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
   for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));
 }
 
+/** The name of a cluster stands for all its partitions. */
+async function healOtherPartitions(session: Session, client: Client): Promise<void> {
+  const { pool } = session;
+  const status = await requestStatus(client).catch(ignoreCodes('EACCES'));
+  if (status !== undefined) {
+    if (status.cluster?.name === status.pool) await finishInOtherPartitions(session, status, 'heal');
+    return;
+  }
+  // Every token may ask for this. A single pool refuses it.
+  const scope = await client.request({ verb: 'cluster-scope' }).catch(ignoreNoScope);
+  if (scope?.cluster !== pool) return;
+  await finishInOtherPartitions(session, { pool, cluster: { name: pool, partitions: scope.partitions } }, 'heal');
+}
+
 export const heal = remoteCommand('heal', 'rebuild missing or damaged shards, and confirm that all blobs are intact', {
   span: 'each',
   takes: {
@@ -267,12 +282,7 @@ If the pool is not mounted, the command opens it and waits until heal ends.`,
   open((client, opened) => {
     const waits = waitsFor(given, opened);
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
-      const status =
-        waits && job.state === 'done' ? await requestStatus(client).catch(ignoreCodes('EACCES')) : undefined;
-      // The name of a cluster stands for all its partitions.
-      if (status !== undefined && status.cluster?.name === status.pool) {
-        await finishInOtherPartitions(context, status, 'heal');
-      }
+      if (waits && job.state === 'done') await healOtherPartitions(context, client);
       if (waits && job.state === 'done') output.lines(await removeRebuiltDisks(context, client));
       if (job.state === 'cancelled') output.line('The heal was cancelled.');
       // While a heal runs, `result` is that of the previous one.

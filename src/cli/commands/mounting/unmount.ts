@@ -3,7 +3,7 @@ import type { StopProgress } from '../../../admin/api/host.js';
 import { reachNodeMount } from '../../../admin/client/node-mount-client.js';
 import {
   runs,
-  waitForExit,
+  waitForDaemonExit,
   cleanDeadMount,
   refuseOpenPool,
   refuseWaitingMount,
@@ -96,7 +96,7 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
       ticking(PROGRESS_INTERVAL_MS, client.request({ verb: 'stop', lazy }), poll),
     );
     await client.ended();
-    await waitForExit(answer.pid);
+    await waitForDaemonExit(answer.pid);
     return answer;
   });
   const { served, durable = true, stalled_disks: stalled = [] } = stopped;
@@ -157,7 +157,7 @@ async function unmountOnNode(
   await closing(client, async () => {
     const { mountpoint } = await client.request({ verb: 'status' });
     const { pid } = await client.request({ verb: 'stop', lazy });
-    await waitForExit(pid);
+    await waitForDaemonExit(pid);
     output.line(`Pool "${pool}" is unmounted.`);
     output.result({ ...result, mountpoint, daemon_died: false });
   });

@@ -3,7 +3,7 @@
  * metrics.
  */
 import { systemRandom } from '../../../base/async/clock.js';
-import { refuse } from '../../../base/errors.js';
+import { refuse, isErrno } from '../../../base/errors.js';
 import { consoleListen, type ConsoleSettings, DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
 import {
   s3Listen,
@@ -167,7 +167,7 @@ file, and manage disks and users. S3 users sign in with their keys instead.`,
   remoteCommand('password', 'let the operator sign in with a name and a password', {
     takes: {
       ...POOL,
-      '--user <NAME>': { about: "the operator's name", default: 'admin' },
+      '--user <NAME>': "the operator's name; by default the present one, or admin",
       '--password-file <FILE>': 'read the password from this file instead of asking; - means standard input',
       '--remove': { about: 'remove the name and the password', conflicts: ['passwordFile'] },
     },
@@ -178,9 +178,15 @@ which began with the old password.`,
     const operator = remove
       ? undefined
       : { name, password: await readPassword(context, passwordFile, '--password-file', 'twice') };
-    await ask({ verb: 'console-password', operator });
+    const stored = await ask({ verb: 'console-password', operator }).catch((thrown: unknown) => {
+      // A daemon of an earlier release needs a name.
+      if (!isErrno(thrown, 'EPROTO') || operator === undefined) throw thrown;
+      return ask({ verb: 'console-password', operator: { ...operator, name: name ?? 'admin' } });
+    });
     output.line(
-      remove ? `Pool "${pool}" has no password for its console.` : `The operator signs in to the console as "${name}".`,
+      remove
+        ? `Pool "${pool}" has no password for its console.`
+        : `The operator signs in to the console as "${stored.name ?? ''}".`,
     );
   }),
   command('token', 'print a new bearer token for /metrics', {

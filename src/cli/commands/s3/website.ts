@@ -7,19 +7,22 @@ import { websiteServerReport, type WebsiteServerReport } from '../../../admin/mo
 import { command, noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, invalid, POOL } from '../../shared/parameters.js';
-import { UNSET } from '../../shared/single-changes.js';
+import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 import { changeServer, configure, disableServer, type ServerKind } from './change-server.js';
 import { readDocument } from './document.js';
 import { WEBSITE_OPTIONS, websiteChange, WEBSITE_REMOVALS, withRemovals } from './server-options.js';
 
 const BUCKET = { ...POOL, '<BUCKET>': 'the bucket' } as const;
-const SITE = {
+const PAGES = {
   '--index <NAME>': 'the page of each folder (default: index.html)',
   '--error <KEY>': 'the page for a key that is missing or private',
   '--redirect-to <HOST>': {
     about: 'redirect every request to this host, or to https://HOST',
     conflicts: ['index', 'error'],
   },
+} as const;
+const SITE = {
+  ...PAGES,
   '--file <FILE>': {
     about: 'take the configuration from a JSON document; - is standard input',
     conflicts: ['index', 'error', 'redirectTo'],
@@ -75,10 +78,48 @@ Routing rules need --file, with the JSON of "aws s3api put-bucket-website".`,
       'photos www.example.org --redirect-to example.org',
       'photos blog --file website.json',
     ],
-  }).action(async ({ output, ask }, { bucket, ...given }) => {
+  }).action(async ({ context, output, pool, open }, { bucket, ...given }) => {
     const document = await documentOf(given);
-    print(output, await ask({ verb: 'website-set', bucket, document }));
+    await open(async (client) => {
+      const before = await client.request({ verb: 'website-show', bucket }).catch(warnIfUnreadable(context));
+      const report = await client.request({ verb: 'website-set', bucket, document });
+      const { warnings } = replacedOptions(
+        optionsOf(before?.website),
+        optionsOf(report.website),
+        [],
+        'ostraka website change',
+      );
+      if (before?.website?.RoutingRules?.length && !report.website?.RoutingRules?.length) {
+        warnings.push('the earlier routing rules were dropped.');
+      }
+      output.warnings(warnings);
+      print(output, report);
+      output.result({ pool, ...report, warnings });
+    });
   }),
+  remoteCommand('change', "change some options of a bucket's website, and keep the others", {
+    takes: { ...BUCKET, ...PAGES, ...UNSET },
+    examples: ['photos blog --error 404.html', 'photos blog --unset error'],
+  }).action(({ context, output, pool, open }, { bucket, unset, ...given }) =>
+    open(async (client) => {
+      const { website: old } = await client.request({ verb: 'website-show', bucket });
+      if (old === null) {
+        refuse('ENOENT', `the bucket "${bucket}" is not a website`, 'Make it one with "ostraka website set".');
+      }
+      const options = changedOptions(context, optionsOf(old), given, unset);
+      if (options.redirectTo !== undefined && (options.index ?? options.error ?? old.RoutingRules) !== undefined) {
+        refuse(
+          'EINVAL',
+          'a website that redirects all requests has no pages or rules',
+          '"ostraka website set" replaces them.',
+        );
+      }
+      const document = JSON.stringify({ ...siteOf(options), RoutingRules: old.RoutingRules });
+      const report = await client.request({ verb: 'website-set', bucket, document });
+      print(output, report);
+      output.result({ pool, ...report });
+    }),
+  ),
   remoteCommand('private-files', 'serve or refuse the files that others may not read in the mount', {
     takes: { ...BUCKET, '<CHOICE>': { about: 'serve or refuse', choices: ['serve', 'refuse'] } },
     examples: ['photos blog refuse'],
@@ -124,18 +165,33 @@ async function changeWebsites(
   }
 }
 
-async function documentOf({ index = 'index.html', error, redirectTo, file }: Given<typeof SITE>): Promise<string> {
+async function documentOf({ file, ...pages }: Given<typeof SITE>): Promise<string> {
   if (file !== undefined) return readDocument(file, 'website configuration', WEBSITE_XML_BYTES_MAX);
+  return JSON.stringify(siteOf(pages));
+}
+
+function optionsOf(site: WebsiteReport['website'] | undefined): Given<typeof PAGES> {
+  const index = site?.IndexDocument?.Suffix;
+  const all = site?.RedirectAllRequestsTo;
+  const scheme = all?.Protocol === undefined ? '' : `${all.Protocol}://`;
+  return {
+    index: index === 'index.html' ? undefined : index,
+    error: site?.ErrorDocument?.Key,
+    redirectTo: all && scheme + all.HostName,
+  };
+}
+
+function siteOf({ index = 'index.html', error, redirectTo }: Given<typeof PAGES>): object {
   if (redirectTo === undefined) {
-    return JSON.stringify({
+    return {
       IndexDocument: { Suffix: index },
       ErrorDocument: error === undefined ? undefined : { Key: error.replace(/^\//, '') },
-    });
+    };
   }
   const [, protocol, HostName] =
     /^(?:(https?):\/\/)?([^/].*?)\/?$/i.exec(redirectTo) ??
     invalid('--redirect-to', redirectTo, 'Give a host, such as https://example.org.');
-  return JSON.stringify({ RedirectAllRequestsTo: { HostName, Protocol: protocol?.toLowerCase() } });
+  return { RedirectAllRequestsTo: { HostName, Protocol: protocol?.toLowerCase() } };
 }
 
 function print(

@@ -41,7 +41,7 @@ export const MOUNT_STATE_BYTES_MIN = bytesFor(ROWS_MIN);
 export const WRITTEN_BYTES = 8 * COLUMNS * (1 + ROWS_MIN);
 const WRITTEN_VERSION = 1;
 
-const Word = { VERSION: 0, MISSING: 1, LAST_HANDLE: 2, NOTES: 3, HASTY_DEATHS: 4, NEGOTIATED: 8 } as const;
+const Word = { VERSION: 0, MISSING: 1, LAST_HANDLE: 2, NOTES: 3, HASTY_DEATHS: 4, MOUNT_ID: 5, NEGOTIATED: 8 } as const;
 const NEGOTIATED_WORDS = 6;
 
 /** Flags that share a word with the request's number. */
@@ -135,6 +135,15 @@ export class MountState {
 
   set hastyDeaths(count: number) {
     this.#header[Word.HASTY_DEATHS] = count;
+  }
+
+  /** The id of the mount in the mount table. It is 0 if an earlier release has made the mount. */
+  get mountId(): number {
+    return this.#word(Word.MOUNT_ID);
+  }
+
+  set mountId(id: number) {
+    this.#header[Word.MOUNT_ID] = id;
   }
 
   /** The number of open files. */

@@ -57,10 +57,26 @@ function moveParameters(
   return { query, headers };
 }
 
+/**
+ * A web application sends its own bearer token along, and upload libraries add an ACL to a presigned URL. MinIO ignores
+ * both. They are removed, so that nothing without a signature has an effect.
+ */
+function withoutBrowserHeaders(request: SignedRequest): SignedRequest {
+  const signed = request.target.query.get('X-Amz-SignedHeaders')?.split(';');
+  const hasBearer = /^Bearer\b/i.test(request.headers.get('authorization') ?? '');
+  const hasAddedAcl = request.headers.has('x-amz-acl') && signed?.includes('x-amz-acl') === false;
+  if (!hasBearer && !hasAddedAcl) return request;
+  const headers = new Map(request.headers);
+  if (hasBearer && signed?.includes('authorization') !== true) headers.delete('authorization');
+  if (hasAddedAcl) headers.delete('x-amz-acl');
+  return { ...request, headers };
+}
+
 export class Authenticator {
   readonly #v4: SignatureV4;
   readonly #sts: SignatureV4;
   readonly #v2: SignatureV2 | undefined;
+  readonly #compat: Compat | undefined;
   readonly #clock: AuthenticatorOptions['clock'];
 
   constructor(accounts: Directory, { region, signatureV2, compat, clock }: AuthenticatorOptions) {
@@ -68,11 +84,13 @@ export class Authenticator {
     this.#v4 = new SignatureV4(keyring, region, 's3', compat === 'minio');
     this.#sts = new SignatureV4(keyring, region, 'sts', compat === 'minio');
     this.#v2 = signatureV2 || compat === 'minio' ? new SignatureV2(keyring) : undefined;
+    this.#compat = compat;
     this.#clock = clock;
   }
 
   /** @throws S3Error */
-  authenticate(request: SignedRequest): Authenticated {
+  authenticate(sent: SignedRequest): Authenticated {
+    const request = this.#compat === 'minio' ? withoutBrowserHeaders(sent) : sent;
     const verified = this.#verify(request, this.#clock.now().seconds);
     if (verified.identity?.session === undefined && verified.headers.get(TOKEN_NAME)) throw new S3Error('InvalidToken');
     return verified;

@@ -35,6 +35,9 @@ import { RequestRecord } from './request-record.js';
 import { siteRequest } from './site-request.js';
 import { ConnectionTunnel } from './tunnel.js';
 
+const KNOWN_MINIO_HEADERS = ['x-minio-force-delete', 'x-minio-extract'];
+const IGNORED_HEADERS_MAX = 32;
+
 /** A request as the listener has accepted it. */
 export interface Arrival {
   readonly connection: Connection;
@@ -68,6 +71,7 @@ export class Dispatcher {
   readonly #inFlight = new Map<Incoming, Outgoing>();
   #requests = 0;
   #loggedMs = -Infinity;
+  readonly #ignoredHeaders = new Set<string>();
   #unlogged = 0;
 
   constructor(
@@ -271,6 +275,7 @@ export class Dispatcher {
     }
     const { identity, signature, query, headers, chunks } = this.#authenticator.authenticate(request);
     notes.identity = identity;
+    if (identity !== undefined) this.#logIgnored(headers);
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
     const { repeats } = request.target;
     const direct = tunnel && { tunnel, signing: framingOf(headers).signed ? chunks?.state : undefined };
@@ -289,6 +294,16 @@ export class Dispatcher {
       body,
       direct,
     });
+  }
+
+  /** MinIO's replication sends such headers with each object, so a refusal would stop it. Each is named once. */
+  #logIgnored(headers: S3Request['headers']): void {
+    for (const name of headers.keys()) {
+      if (!name.startsWith('x-minio-') || KNOWN_MINIO_HEADERS.includes(name)) continue;
+      if (this.#ignoredHeaders.has(name) || this.#ignoredHeaders.size >= IGNORED_HEADERS_MAX) continue;
+      this.#ignoredHeaders.add(name);
+      this.options.log('warn', `an S3 client sends the header ${name}, which has no effect here`);
+    }
   }
 
   /** The query is never logged, since it may hold a signature. */

@@ -8,7 +8,10 @@ import { notImplemented } from '../calls/call.js';
 import { xmlDocument } from '../protocol/xml.js';
 
 /** The headers that ask for a missing feature unless they have one of these values. */
-const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([['x-amz-bucket-namespace', ['global']]]);
+const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
+  ['x-amz-bucket-namespace', ['global']],
+  ['x-minio-extract', ['false']],
+]);
 
 /** Matches the names of the headers that ask for a missing feature, whatever their value. */
 const REFUSED = new RegExp(

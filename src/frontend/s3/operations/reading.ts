@@ -126,6 +126,9 @@ async function select({ query, headers }: S3Request, reader: ObjectReader): Prom
   return { range, checksum: range === undefined || range.end - range.start === info.size ? info.checksum : undefined };
 }
 
+/** A browser runs no script of the page in these, and some show no PDF in a sandbox. */
+const PASSIVE_TYPE = /^(application\/pdf|(audio|video)\/[\w.-]+)$/;
+
 /**
  * Returns the headers that describe the object, with the request's `response-…` parameters in place of the stored ones.
  */
@@ -152,9 +155,13 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
     for (const name of CONTENT_HEADERS) {
       const text = query.get(`response-${name}`);
       if (text === undefined) continue;
-      // Otherwise anyone could have a public object served as a web page.
+      // Anyone could have a public object served as a web page. MinIO allows that, so it gets a sandbox there.
       if (request.identity === undefined) {
-        throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
+        if (request.compat === undefined) {
+          throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
+        }
+        const type = query.get('response-content-type') ?? String(headers['content-type']);
+        if (!PASSIVE_TYPE.test(type)) headers['content-security-policy'] = 'sandbox allow-downloads';
       }
       const value = Buffer.from(text).toString('latin1');
       if (!HEADER_VALUE.test(value)) {

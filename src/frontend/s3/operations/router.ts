@@ -18,6 +18,7 @@ import { WITH_OBJECT_LOCK } from './buckets.js';
 import { DELETE_CONDITIONS, permitConditions } from './conditions.js';
 import { COPY_SOURCE } from './copying.js';
 import { AS_COPY, ROUTES, type Route } from './routes.js';
+import { isSnowball, putSnowball } from './snowball.js';
 
 /** The headers that change the meaning of a write, so that an operation must not overlook them. */
 const GUARDS = [...DELETE_CONDITIONS, 'x-amz-if-match-initiated-time', COPY_SOURCE, WITH_OBJECT_LOCK, ...LOCK_HEADERS];
@@ -111,6 +112,7 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
   }
   if (changesData(found, request) && (await store.isInMirror(bucket, request.key))) throw new MirrorError();
   refuseAbsentFeatures(request.headers);
+  if (isSnowball(request)) return putSnowball(call, (each) => route(context, each));
   if (found.encryption === undefined) return found.run(call);
   checkEncryption(call, found.encryption);
   return withEncryptionHeaders(call, await found.run(call));

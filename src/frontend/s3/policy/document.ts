@@ -18,7 +18,9 @@ import { matchesShortText, parseWildcards } from './wildcards.js';
 export { PolicyError };
 
 export type PolicyUse =
-  { readonly kind: 'identity' } | { readonly kind: 'session' } | { readonly kind: 'bucket'; readonly bucket: string };
+  | { readonly kind: 'identity' }
+  | { readonly kind: 'session' }
+  | { readonly kind: 'bucket'; readonly bucket: string };
 
 export interface Statement {
   readonly effect: 'Allow' | 'Deny';
@@ -209,7 +211,8 @@ export function parsePolicy(text: string, use: PolicyUse): Policy {
     throw new PolicyError(`a policy may have at most ${POLICY_BYTES_MAX} bytes`);
   }
   const refuse: Refuse = refuser('the policy');
-  const members = membersOf(parseJson(text), refuse, ['Version', 'Id', 'Dialect', 'Statement']);
+  // MinIO exports Id as ID.
+  const members = membersOf(parseJson(text), refuse, ['Version', 'Id', 'ID', 'Dialect', 'Statement']);
   const isMinio = members.has('Dialect');
   if (isMinio && members.get('Dialect') !== DIALECT) refuse(`Dialect must be "${DIALECT}"`);
   const version = members.get('Version');

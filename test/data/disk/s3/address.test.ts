@@ -1,7 +1,7 @@
 /** Tests the addresses of stores: their normal form, what is refused, and which of them overlap. */
 import t from 'tap';
 import { asOperatingError } from '../../../../src/base/errors.js';
-import { describeZoneLoss, planVoters } from '../../../../src/pool/config/code.js';
+import { planVoters } from '../../../../src/pool/config/code.js';
 import { parseStoreDisks } from '../../../../src/pool/members/store-disks.js';
 import {
   normaliseStoreAddress,
@@ -9,6 +9,7 @@ import {
   storesOverlap,
   subAddress,
 } from '../../../../src/data/disk/s3/address.js';
+import { describeZoneLoss } from '../../../../src/pool/members/zone-loss.js';
 
 const at = (place: string, host = 'a'): string => `s3://${place}?endpoint=http://${host}.invalid`;
 
@@ -77,11 +78,21 @@ t.test('zones are given in order or by address', async (t) => {
 });
 
 t.test('the zones that may be lost are counted for the worst placement', async (t) => {
-  t.match(describeZoneLoss({ k: 2, m: 1 }, [...'abc']), /^Any 1 of the 3 zones/);
-  t.match(describeZoneLoss({ k: 4, m: 2 }, [...'aabbcc']), /^Any 1 of the 3 zones/);
-  t.match(describeZoneLoss({ k: 4, m: 2 }, [...'abcdef']), /^Any 2 of the 6 zones/);
-  t.match(describeZoneLoss({ k: 4, m: 2 }, [...'aaabcde']), /^Any 1 of the 5 zones/);
-  t.match(describeZoneLoss({ k: 1, m: 0 }, [undefined]), /^No zone may be lost/);
+  const zoneLoss = (code: { k: number; m: number }, zones: (string | undefined)[], hosts = 'abcdefg') =>
+    describeZoneLoss(
+      code,
+      zones.map((zone, at) => ({
+        zone,
+        directory: `s3://pool/${at}?endpoint=http://${hosts[at]}`,
+        fileSystem: undefined,
+      })),
+    );
+  t.match(await zoneLoss({ k: 2, m: 1 }, [...'abc'], 'aab'), /^No zone may be lost: too many disks fail together/);
+  t.match(await zoneLoss({ k: 2, m: 1 }, [...'abc']), /^Any 1 of the 3 zones/);
+  t.match(await zoneLoss({ k: 4, m: 2 }, [...'aabbcc']), /^Any 1 of the 3 zones/);
+  t.match(await zoneLoss({ k: 4, m: 2 }, [...'abcdef']), /^Any 2 of the 6 zones/);
+  t.match(await zoneLoss({ k: 4, m: 2 }, [...'aaabcde']), /^Any 1 of the 5 zones/);
+  t.match(await zoneLoss({ k: 1, m: 0 }, [undefined]), /^No zone may be lost/);
 });
 
 t.test('stores get no vote, and witnesses may take their places', async (t) => {

@@ -3,12 +3,17 @@
  * release of January 2025.
  */
 import { createHmac } from 'node:crypto';
-import type { S3 } from '@aws-sdk/client-s3';
+import { PutObjectCommand, type S3 } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
+import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import { asMinioPolicy } from '../../../../src/frontend/s3/policy/minio.js';
 import { checkNoLeadingSlashes } from '../../../../src/frontend/s3/protocol/leading-slashes.js';
 import { BucketRig } from '../../../engine/objects/fixture.js';
+import { run } from '../../../support/run.js';
 import { codeOf } from '../operations/fixture.js';
 import { assuming, callSts, putRole } from '../sts/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw } from './fixture.js';
@@ -170,4 +175,70 @@ t.test('the keys that the option would hide are found', async (t) => {
   await t.resolves(checkNoLeadingSlashes(other.store));
   await other.put('/a');
   await t.rejects(checkNoLeadingSlashes(other.store), /"photos" has keys/);
+});
+
+t.test('the requests of web applications get the answers of MinIO', async (t) => {
+  for (const [rig, expected] of [
+    [minio, [200, 200, 200]],
+    [plain, [400, 400, 403]],
+  ] as const) {
+    const client = await rig.user('webmaster', 'admin');
+    await client.createBucket({ Bucket: 'web' });
+    await client.putObject({ Bucket: 'web', Key: 'report', Body: 'text' });
+    const Statement = [
+      { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::web/report' },
+    ];
+    await client.putBucketPolicy({ Bucket: 'web', Policy: JSON.stringify({ ID: 'exported', Statement }) });
+    const upload = await getSignedUrl(client, new PutObjectCommand({ Bucket: 'web', Key: 'photo' }));
+    const answers = [
+      await fetch(`${rig.url}/web/report?response-content-disposition=attachment`),
+      await fetch(`${rig.url}/web/report`, { headers: { authorization: 'Bearer own' } }),
+      await fetch(upload, { method: 'PUT', headers: { 'x-amz-acl': 'public-read' }, body: 'jpeg' }),
+    ];
+    t.same(
+      answers.map(({ status }) => status),
+      expected,
+    );
+  }
+  const photo = await fetch(`${minio.url}/web/photo`, { headers: { authorization: 'Bearer own' } });
+  t.equal(photo.status, 403, 'neither header grants anything');
+  const page = await fetch(`${minio.url}/web/report?response-content-type=text/html`);
+  t.match(page.headers.get('content-security-policy'), /^sandbox/);
+});
+
+t.test('a snowball upload', async (t) => {
+  const large = 'x'.repeat(700_000);
+  const folder = t.testdir({ bills: { 'für mai': 'paid', empty: '', large }, link: t.fixture('symlink', 'bills') });
+  const tarOf = async (...words: string[]): Promise<Buffer> => {
+    await run('tar', ['-C', folder, '--format=pax', '-cf', join(folder, 'made'), ...words]);
+    return readFile(join(folder, 'made'));
+  };
+  const send = (client: S3, Body: Buffer, prefix: string) =>
+    client.putObject({
+      Bucket,
+      Key: `${prefix}.tar`,
+      Body,
+      Metadata: { 'snowball-auto-extract': 'true', 'minio-snowball-prefix': prefix },
+    });
+  const archive = await tarOf('./bills');
+
+  for (const [prefix, body] of Object.entries({ whole: archive, small: gzipSync(archive) })) {
+    await send(admin, body, prefix);
+    t.same(
+      await keys(prefix),
+      ['', 'empty', 'für mai', 'large'].map((name) => `${prefix}/bills/${name}`),
+    );
+    const { Body, Metadata } = await admin.getObject({ Bucket, Key: `${prefix}/bills/large` });
+    t.ok((await Body?.transformToString()) === large);
+    t.same(Metadata, {});
+  }
+
+  const limited = await minio.user('packer', 'read-write', deny('s3:*', { Resource: 'arn:aws:s3:::photos/no/*' }));
+  t.equal(await codeOf(send(limited, archive, 'no')), 'AccessDenied');
+  t.equal(await codeOf(send(admin, archive.subarray(0, 300_000), 'no')), 'InvalidRequest');
+  t.equal(await codeOf(send(admin, await tarOf('bills', 'link'), 'no')), 'InvalidRequest');
+  t.equal(await codeOf(send(admin, gzipSync(Buffer.alloc(70e6)), 'no')), 'EntityTooLarge');
+  t.equal(await post(admin, 'no', { 'x-amz-meta-snowball-auto-extract': 'true' }), 501);
+  t.same(await keys('no'), []);
+  t.equal(await codeOf(send(await plain.user('packer', 'admin'), archive, 'no')), 'NotImplemented');
 });

@@ -1,0 +1,156 @@
+/**
+ * MinIO's snowball upload: a PutObject whose body is a tar archive, each file of which becomes an object. The archive
+ * is held in memory, so that nothing is published before its signature is verified.
+ */
+import { Buffer } from 'node:buffer';
+import { posix } from 'node:path';
+import { promisify } from 'node:util';
+import { gunzip } from 'node:zlib';
+import type { ReadEntry } from 'tar';
+import { KiB, MiB } from '../../../base/limits.js';
+import { ObjectError } from '../../../engine/namespace/api/object-store.js';
+import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
+import { type BucketCall, notImplemented } from '../calls/call.js';
+import { quoted } from '../calls/formats.js';
+import { asS3Error, S3Error } from '../protocol/errors.js';
+
+const HEADER = 'x-amz-meta-snowball-auto-extract';
+const OPTION = 'x-amz-meta-minio-snowball-';
+/** It holds before and after decompression. */
+const ARCHIVE_BYTES_MAX = 64 * MiB;
+const ARCHIVES_AT_ONCE = 2;
+const PARSE_STEP_BYTES = 256 * KiB;
+
+/** These describe the archive, and not the objects. */
+const ARCHIVE_HEADER = /^(content-|x-amz-(checksum-|sdk-checksum-|trailer|decoded-|meta-(minio-)?snowball-))/;
+
+let archives = 0;
+
+interface Entry {
+  readonly path: string;
+  readonly type: ReadEntry['type'];
+  readonly pieces: Buffer[];
+}
+
+export const isSnowball = ({ headers }: S3Request): boolean => headers.get(HEADER)?.toLowerCase() === 'true';
+
+const tooLarge = (): S3Error =>
+  new S3Error('EntityTooLarge', `A snowball archive may have ${ARCHIVE_BYTES_MAX / MiB} MiB. Send smaller batches.`);
+const unreadable = (cause: string): S3Error => new S3Error('InvalidRequest', `The archive cannot be read: ${cause}.`);
+const isGzip = (data: Buffer): boolean => data.toString('hex', 0, 2) === '1f8b';
+
+async function receiveArchive(body: Body): Promise<{ archive: Buffer; md5: string }> {
+  if (body.bytes === undefined) throw new S3Error('MissingContentLength');
+  if (body.bytes > ARCHIVE_BYTES_MAX) throw tooLarge();
+  const sent = Buffer.alloc(body.bytes);
+  let filled = 0;
+  const { md5 } = await body.receive(async (data) => {
+    if (filled + data.length > sent.length) throw new S3Error('IncompleteBody');
+    sent.set(data, filled);
+    filled += data.length;
+  });
+  if (!isGzip(sent)) return { archive: sent, md5 };
+  const archive = await promisify(gunzip)(sent, { maxOutputLength: ARCHIVE_BYTES_MAX }).catch(
+    (error: NodeJS.ErrnoException) => {
+      throw error.code === 'ERR_BUFFER_TOO_LARGE' ? tooLarge() : unreadable(error.message);
+    },
+  );
+  return { archive, md5 };
+}
+
+async function entriesOf({ clock }: BucketCall, archive: Buffer): Promise<Entry[]> {
+  // The parser would decompress without a limit.
+  if (isGzip(archive) || archive.toString('latin1', 257, 262) !== 'ustar') {
+    throw unreadable('it must be a tar file, either plain or compressed with gzip');
+  }
+  const { Parser } = await import('tar/parse');
+  const parser = new Parser({ strict: true, brotli: false, zstd: false });
+  const entries: Entry[] = [];
+  const faults: string[] = [];
+  parser.on('error', ({ message }: Error) => faults.push(message));
+  parser.on('ignoredEntry', ({ type }: ReadEntry) => faults.push(`it has an entry of the type ${type}`));
+  parser.on('meta', (records: string) => {
+    if (/^\d+ (minio|GNU\.sparse)\./m.test(records)) {
+      faults.push('an entry is sparse, or has a version or metadata of its own');
+    }
+  });
+  parser.on('entry', (entry: ReadEntry) => {
+    const pieces: Buffer[] = [];
+    entries.push({ path: entry.path, type: entry.type, pieces });
+    entry.on('data', (piece: Buffer) => pieces.push(piece));
+  });
+  for (let at = 0; at < archive.length && faults.length === 0; at += PARSE_STEP_BYTES) {
+    parser.write(archive.subarray(at, at + PARSE_STEP_BYTES));
+    await clock.yield();
+  }
+  parser.end();
+  if (faults[0] !== undefined) throw unreadable(faults[0]);
+  return entries;
+}
+
+/** Returns undefined for an entry that becomes no object. */
+function keyOf({ headers }: S3Request, { path, type }: Entry): string | undefined {
+  const isDirectory = type === 'Directory';
+  if (!isDirectory && !type.endsWith('File')) throw unreadable(`it has an entry of the type ${type}`);
+  if (path.includes('\ufffd') || path.split('/').includes('..')) {
+    throw unreadable('a name is not UTF-8, or contains ".."');
+  }
+  const name = posix.resolve('/', path);
+  if (isDirectory && (name === '/' || headers.get(`${OPTION}ignore-dirs`) === 'true')) return undefined;
+  if (name === '/') throw unreadable('a file has no name');
+  const prefix = Buffer.from(headers.get(`${OPTION}prefix`) ?? '', 'latin1').toString();
+  return posix.join('/', prefix, name, isDirectory ? '/' : '').slice(1);
+}
+
+function bodyOf({ hashing }: BucketCall, pieces: readonly Buffer[]): Body {
+  return {
+    bytes: pieces.reduce((sum, piece) => sum + piece.length, 0),
+    algorithm: undefined,
+    buffer: async () => Buffer.concat(pieces),
+    receive(sink, algorithm) {
+      async function* written(): AsyncGenerator<Buffer> {
+        for (const piece of pieces) {
+          await sink(piece);
+          yield piece;
+        }
+      }
+      return hashing.digest(written(), algorithm);
+    },
+  };
+}
+
+async function unpack(call: BucketCall, put: Handler): Promise<S3Response> {
+  const { request } = call;
+  const { archive, md5 } = await receiveArchive(request.body);
+  const entries = await entriesOf(call, archive);
+  const objects = entries.map((entry) => ({ key: keyOf(request, entry), pieces: entry.pieces }));
+  const headers = new Map([...request.headers].filter(([name]) => !ARCHIVE_HEADER.test(name)));
+  for (const { key, pieces } of objects) {
+    if (key === undefined) continue;
+    await put({ ...request, key, headers, body: bodyOf(call, pieces), direct: undefined }).catch((thrown: unknown) => {
+      if (thrown instanceof ObjectError && thrown.reason === 'KeyMoved') {
+        throw notImplemented('A snowball upload with keys of several partitions');
+      }
+      const { s3Code, message } = asS3Error(thrown);
+      throw new S3Error(s3Code, `Unpacking has stopped at ${JSON.stringify(key)}: ${message}`, { cause: thrown });
+    });
+  }
+  return { headers: { etag: quoted(md5) } };
+}
+
+/** @param put authorises and stores one object */
+export async function putSnowball(call: BucketCall, put: Handler): Promise<S3Response> {
+  const { compat, notes, signature } = call.request;
+  if (compat === undefined) throw notImplemented('A snowball upload without "--compat minio"');
+  // A form or a presigned URL grants one key, and not all that its signer may write.
+  if (notes.operation !== 'PutObject' || signature?.type !== 'REST-HEADER') {
+    throw notImplemented('A snowball upload that is not one PutObject with an Authorization header');
+  }
+  if (archives >= ARCHIVES_AT_ONCE) throw new S3Error('SlowDown');
+  archives++;
+  try {
+    return await unpack(call, put);
+  } finally {
+    archives--;
+  }
+}
