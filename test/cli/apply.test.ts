@@ -86,7 +86,13 @@ await t.test('a file is applied once, in every usual encoding', async (t) => {
     differs: false,
   });
   const windows = `\ufeff${everything(name).replaceAll('\n', '\r\n')}`;
-  for (const saved of [windows, Buffer.from(windows, 'utf16le'), Buffer.from(windows, 'utf16le').swap16(), '# empty']) {
+  for (const saved of [
+    windows,
+    Buffer.from(windows, 'utf16le'),
+    Buffer.from(windows, 'utf16le').swap16(),
+    '# empty',
+    'users: { 007: null }\nbuckets: ~',
+  ]) {
     t.same(await actions(saved), []);
   }
   await t.resolves(readConfig(output, join(packageRoot, 'ostraka.yaml')), 'the file of compose.yaml is valid');

@@ -130,7 +130,7 @@ t.test('a start does not revive the root key', async (t) => {
     await server.json(...revocation.split(' '));
     await server.replaceMachine();
     await server.start(words);
-    await t.rejects(server.get('key', root), { $metadata: { httpStatusCode: 403 } }, revocation);
+    await t.rejects(server.get('key', root), { name: 'InvalidAccessKeyId' }, revocation);
     t.match(server.stderr, 'still signs in to the console');
     await server.stop();
   }

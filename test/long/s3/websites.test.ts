@@ -50,7 +50,7 @@ t.test('a daemon serves the files of its mount, and follows the settings of S3 a
   const last = await address();
   await ostraka('s3', 'disable');
   await t.rejects(visitSite(last, 'blog.test', '/'), { code: 'ECONNREFUSED' });
-  await ostraka('s3', 'set', '--no-block-public-access');
+  await ostraka('s3', 'enable', ...ANY_PORT);
   await ostraka('website', 'remove', 'blog.test');
   t.match(await get('/', 'blog.test.sites.test'), { status: 404, body: 'NoSuchWebsiteConfiguration' });
   await ostraka('website', 'disable');

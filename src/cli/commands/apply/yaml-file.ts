@@ -62,7 +62,11 @@ export class YamlFile {
   constructor(text: string) {
     // A pretty error quotes the file, which may be one with secrets that was named by mistake.
     const options = { schema: 'failsafe', lineCounter: this.#lines, prettyErrors: false, uniqueKeys: false } as const;
-    const { contents, errors, warnings } = parseDocument(text.replace(/\r\n?/g, '\n'), options);
+    // Programs that write YAML put `null` where a person leaves the value out.
+    const { contents, errors, warnings } = parseDocument(text.replace(/\r\n?/g, '\n'), {
+      ...options,
+      customTags: ['null'],
+    });
     for (const { code, pos, message } of [...errors, ...warnings]) {
       const cause = code === 'MULTIPLE_DOCS' ? 'a second document begins here' : message.replace(/: ".*/s, '');
       this.note(this.#lines.linePos(pos[0]).line, `this is not valid YAML: ${cause}.`);
