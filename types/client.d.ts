@@ -445,6 +445,8 @@ export interface Operations {
         target: string;
         /** The directory that is copied, from the root of the pool. */
         path: string;
+        /** If it is present, only these directories are copied, and `path` is their common one. */
+        paths?: ReadonlyArray<string>;
         /** It is null for a backup that runs only on request. */
         every_seconds: number | null;
         /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -503,6 +505,10 @@ export interface Operations {
         verified_at?: number | null;
         /** The period in which the runs read it all, or null. */
         verify_every_seconds?: number | null;
+        /** It is null for the default. */
+        parity_percent?: number | null;
+        accounts?: boolean;
+        expire_others?: boolean;
       }> | null;
       replicas?: ReadonlyArray<{
         /** The read-only directory, from the root of the pool. */
@@ -952,7 +958,8 @@ export interface Operations {
   'console-password': {
     request: {
       operator?: {
-        name: string;
+        /** The default is the present name, or "admin". */
+        name?: string;
         password: string;
       };
     };
@@ -1435,6 +1442,43 @@ export interface Operations {
         /** The name in the greeting. The default is the machine's full name or its address. */
         helo?: string;
       };
+    };
+    answer: {
+      id: number;
+      type: string;
+      /** The address, the path, or the part of the URL that is no secret. */
+      receiver: string;
+      format: string | null;
+      level: "info" | "warning" | "critical";
+    };
+  };
+  /** Change one of a cluster's alert receivers; omitted fields keep their values. */
+  'alert-set-all': {
+    request: {
+      id: number;
+      to?: {
+        type: "mail" | "webhook" | "command";
+        target: string;
+      };
+      format?: "json" | "ntfy" | "slack";
+      level?: "info" | "warning" | "critical";
+      /** Null selects sendmail. */
+      smtp?: {
+        /** Its `security` counts only if the host or the port is new. */
+        server?: {
+          host: string;
+          port: number;
+          /** `starttls` fails if the server does not offer it. */
+          security: "tls" | "starttls" | "none";
+          user?: string;
+        };
+        /** `starttls` fails if the server does not offer it. */
+        security?: "tls" | "starttls" | "none";
+        /** Null removes the user too. */
+        password?: string | null;
+        from?: string | null;
+        helo?: string | null;
+      } | null;
     };
     answer: {
       id: number;
@@ -2735,6 +2779,8 @@ export interface Operations {
         target: string;
         /** The directory that is copied, from the root of the pool. */
         path: string;
+        /** If it is present, only these directories are copied, and `path` is their common one. */
+        paths?: ReadonlyArray<string>;
         /** It is null for a backup that runs only on request. */
         every_seconds: number | null;
         /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -2793,6 +2839,10 @@ export interface Operations {
         verified_at?: number | null;
         /** The period in which the runs read it all, or null. */
         verify_every_seconds?: number | null;
+        /** It is null for the default. */
+        parity_percent?: number | null;
+        accounts?: boolean;
+        expire_others?: boolean;
       }>;
       replicas: ReadonlyArray<{
         /** The read-only directory, from the root of the pool. */
@@ -2900,8 +2950,10 @@ export interface Operations {
       secret?: string | null;
       /** A path from the root of the pool. The default is "/". */
       path?: string;
-      /** In seconds. Without it, the backup runs only on request. */
-      every?: number;
+      /** Several paths, in place of `path`. */
+      paths?: ReadonlyArray<string>;
+      /** In seconds. With null, or without it in a new backup, it runs only on request. */
+      every?: number | null;
       /** Without it, nothing expires. */
       keep?: {
         /** The default is 0. */
@@ -2915,7 +2967,7 @@ export interface Operations {
         /** The default is 0. */
         yearly?: number;
       };
-      /** Users, keys and policies are copied too. The default is false. */
+      /** Users, keys and policies are copied too. */
       accounts?: boolean;
       /** `keep` also applies to the points that other pools have written to the repository. The default is false. */
       expireOthers?: boolean;
@@ -2936,6 +2988,8 @@ export interface Operations {
       target: string;
       /** The directory that is copied, from the root of the pool. */
       path: string;
+      /** If it is present, only these directories are copied, and `path` is their common one. */
+      paths?: ReadonlyArray<string>;
       /** It is null for a backup that runs only on request. */
       every_seconds: number | null;
       /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -2994,10 +3048,14 @@ export interface Operations {
       verified_at?: number | null;
       /** The period in which the runs read it all, or null. */
       verify_every_seconds?: number | null;
+      /** It is null for the default. */
+      parity_percent?: number | null;
+      accounts?: boolean;
+      expire_others?: boolean;
       warnings?: ReadonlyArray<string>;
       recovery?: {
         address: string;
-        /** The directory that is copied. */
+        /** The directories that are copied, separated by commas. */
         path: string;
         /** It is null if the backup has no key. */
         key_fingerprint: string | null;
@@ -3011,6 +3069,115 @@ export interface Operations {
       };
     };
   };
+  /** Change a backup; omitted fields keep their values, and null removes one. */
+  'backup-set': {
+    request: {
+      name: string;
+      /** The place to which the destination has moved. */
+      address?: string;
+      /** The keys for a store. Without them, the daemon uses AWS's credentials file. */
+      credentials?: {
+        accessKeyId: string;
+        secretAccessKey: string;
+        sessionToken?: string;
+      };
+      /** Several paths, in place of `path`. */
+      paths?: ReadonlyArray<string>;
+      /** In seconds. */
+      every?: number | null;
+      /** The periods that it omits keep their counts. */
+      keep?: {
+        hourly?: number;
+        daily?: number;
+        weekly?: number;
+        monthly?: number;
+        yearly?: number;
+      } | null;
+      limit?: number | null;
+      accounts?: boolean;
+      expireOthers?: boolean;
+      /** In percent. 0 is none. */
+      parity?: number;
+      /** In seconds. 0 is never. */
+      verifyEvery?: number;
+      /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
+      partitions?: "all" | "one";
+    };
+    answer: {
+      name: string;
+      /** The address of the backup of the whole cluster, if this is a part of one. */
+      cluster_target?: string;
+      /** A directory, or an ssh:// or s3:// address. It holds no secret. */
+      target: string;
+      /** The directory that is copied, from the root of the pool. */
+      path: string;
+      /** If it is present, only these directories are copied, and `path` is their common one. */
+      paths?: ReadonlyArray<string>;
+      /** It is null for a backup that runs only on request. */
+      every_seconds: number | null;
+      /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
+      keep: string | null;
+      limit_bytes_per_second: number | null;
+      created_at: number;
+      /** The newest copy that was found complete. */
+      last_good: {
+        /** The time of the snapshot that was copied. */
+        at: number;
+        finished_at: number;
+        /** What the run sent to the destination. */
+        sent_bytes: number;
+        /** False for an incremental copy. */
+        is_full: boolean;
+      } | null;
+      /** It is null unless the last run or check failed. */
+      last_failure: {
+        at: number;
+        code: string;
+        message: string;
+      } | null;
+      /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+      overdue: boolean;
+      running: {
+        step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
+        /** The file data that was transferred or checked. */
+        done_bytes: number;
+        /** It is null until the work has been measured. */
+        total_bytes: number | null;
+        /** The part of this step that is done, from 0 to 1. */
+        fraction: number | null;
+        seconds_left: number | null;
+        /** The failure after which the transfer is trying again. */
+        retrying?: string;
+      } | null;
+      damage?: {
+        /** The time of the run or the check that has found it. */
+        at: number;
+        /** The last copy does not restore completely. */
+        newest: boolean;
+        /** The number of files that it lacks, if that is known. */
+        files: number | null;
+        /** The points that do not restore completely. */
+        points: ReadonlyArray<string>;
+        /** The objects of a store whose repair has failed. */
+        unrepaired_objects: number;
+      } | null;
+      /** The settings of the bucket that could destroy the backup. */
+      risks?: ReadonlyArray<{
+        /** False if the setting cannot be read. */
+        certain: boolean;
+        message: string;
+      }>;
+      /** When the whole backup was last read back. */
+      verified_at?: number | null;
+      /** The period in which the runs read it all, or null. */
+      verify_every_seconds?: number | null;
+      /** It is null for the default. */
+      parity_percent?: number | null;
+      accounts?: boolean;
+      expire_others?: boolean;
+      warnings: ReadonlyArray<string>;
+    };
+  };
   /** Return what a new machine must know to restore a backup. */
   'backup-sheet': {
     request: {
@@ -3018,7 +3185,7 @@ export interface Operations {
     };
     answer: {
       address: string;
-      /** The directory that is copied. */
+      /** The directories that are copied, separated by commas. */
       path: string;
       /** It is null if the backup has no key. */
       key_fingerprint: string | null;
@@ -3053,7 +3220,7 @@ export interface Operations {
     answer: {
       recovery: {
         address: string;
-        /** The directory that is copied. */
+        /** The directories that are copied, separated by commas. */
         path: string;
         /** It is null if the backup has no key. */
         key_fingerprint: string | null;
@@ -3500,6 +3667,8 @@ export interface Operations {
       accounts?: boolean;
       /** A directory or a file, from the top of the tree that was copied. The default is "/". */
       path?: string;
+      /** Several paths, in place of `path`. */
+      paths?: ReadonlyArray<string>;
       /** Brings back locks, buckets, versions and permissions as they were, wherever the files go. */
       exact?: boolean;
       /** Seconds since 1970. The default is the newest point. */
@@ -4660,6 +4829,20 @@ export interface Operations {
       restricted?: boolean;
     };
   };
+  /** Replace the secret of an access key, and keep its state, its expiry and its policy. */
+  'key-secret': {
+    request: {
+      id: string;
+      secretKey: string;
+      dryRun?: boolean;
+    };
+    answer: {
+      access_key: string;
+      /** The key had another secret. */
+      differs: boolean;
+      disabled: boolean;
+    };
+  };
   /** Create a new key for the same user, and let the old one expire. */
   'key-rotate': {
     request: {
@@ -4720,6 +4903,20 @@ export interface Operations {
       state: "active" | "disabled" | "expired" | "user-disabled" | "secret-lost";
       /** The key has a policy of its own, which narrows its user's access. */
       restricted?: boolean;
+    };
+  };
+  /** Look up or record the digests of what "ostraka apply" has applied. */
+  'apply-record': {
+    request: {
+      facts: ReadonlyArray<string>;
+      /** `replace` also forgets the other values of their topics. */
+      store?: "add" | "replace";
+    };
+    answer: {
+      /** Those of the facts that were recorded before. */
+      known: ReadonlyArray<string>;
+      /** The record could not be read. */
+      lost: boolean;
     };
   };
   /** Presign a URL from which an object can be downloaded. */
@@ -4952,6 +5149,8 @@ export interface Operations {
       ownership: string | null;
       /** The Block Public Access settings that are on, for the bucket or for the server. */
       public_access_blocks: ReadonlyArray<string>;
+      /** Those of them that the bucket itself has. */
+      own_public_access_blocks?: ReadonlyArray<string>;
       uploads?: {
         count: number;
         bytes: number;
@@ -4984,6 +5183,9 @@ export interface Operations {
         /** The users who may weaken locks. */
         bypass?: "admins" | "owner";
       };
+      /** The owner of the files that are stored through S3. */
+      uid?: number;
+      gid?: number;
     };
     answer: {
       bucket: string;
@@ -5704,12 +5906,67 @@ export interface Operations {
         secretAccessKey: string;
         sessionToken?: string;
       };
-      /** Only these buckets may use the target. By default all may. The default is []. */
+      /** Only these buckets may use the target. With none, all may. */
       buckets?: ReadonlyArray<string>;
       /** The most changes that wait for the target. The default is 4000000. */
       backlog?: number;
       /** The default is false. */
       replace?: boolean;
+    };
+    answer: {
+      name: string;
+      arn: string;
+      kind: "webhook" | "nats" | "s3";
+      /** It holds no secret, so it leaves out the path of a webhook. */
+      address: string;
+      /** The buckets that may use the target. An empty list allows all. */
+      buckets: ReadonlyArray<string>;
+      /** The buckets whose rules name the target. */
+      used_by: ReadonlyArray<string>;
+      /** The changes that wait for their delivery. */
+      backlog: number;
+      backlog_max: number;
+      /** The age of the oldest of those, or 0. */
+      lag_seconds: number;
+      /** The count begins when the daemon starts. */
+      delivered: number;
+      /** The changes that have found the backlog full. */
+      dropped: number;
+      /** The versions that could not be replicated. */
+      failed: number;
+      /** The reason for the latest of those. */
+      last_refusal: string | null;
+      /** What the target has not taken: `locks`, `tags` or `deletions`. */
+      lacks?: ReadonlyArray<string>;
+      /** The bucket is being searched for versions that lack a copy. */
+      scanning: boolean;
+      /** It is null unless the last delivery failed. */
+      failure: {
+        since: number;
+        message: string;
+      } | null;
+      warnings?: ReadonlyArray<string>;
+    };
+  };
+  /** Change a target; omitted fields keep their values, and null removes one. */
+  'target-set': {
+    request: {
+      name: string;
+      kind?: "webhook" | "nats" | "s3";
+      /** http(s)://HOST/PATH, nats://HOST:PORT, tls://HOST:PORT, or s3://BUCKET/PREFIX?endpoint=URL */
+      url?: string;
+      token?: string | null;
+      ca?: string | null;
+      batch?: number | null;
+      subject?: string | null;
+      jetstream?: boolean | null;
+      credentials?: {
+        accessKeyId: string;
+        secretAccessKey: string;
+        sessionToken?: string;
+      } | null;
+      buckets?: ReadonlyArray<string> | null;
+      backlog?: number | null;
     };
     answer: {
       name: string;

@@ -12,7 +12,7 @@ import { ownFolders } from '../pool/config/folders.js';
 import { runCommand } from './program.js';
 import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
-import { ownArguments } from './shared/typed-paths.js';
+import { ownArguments } from './input/typed-paths.js';
 
 async function main(): Promise<void> {
   const output = new Output();

@@ -1,4 +1,4 @@
-/** What a change or the replacement of a definition does with the settings that it does not name (I20). */
+/** Words what the replacement of a definition has done with the settings that it did not name (I20). */
 
 export interface Unnamed {
   /** The options of the protections that stay. */
@@ -16,9 +16,4 @@ export function replacementWarnings({ kept, dropped }: Unnamed, command: string)
     warnings.push(`these earlier options protect data, and were kept: ${kept.join(', ')}. "${command}" changes them.`);
   }
   return warnings;
-}
-
-/** In a change, undefined keeps a setting and null removes it. */
-export function afterChange<T>(old: T | undefined, change: T | null | undefined): T | undefined {
-  return change === undefined ? old : (change ?? undefined);
 }

@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { about, integer, text, texts, flag } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
+import { afterChange } from '../../base/values/change.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { backupReportSchema } from '../../copies/backup/backup-report.js';
 import type { Settings } from '../../copies/backup/backup-service.js';
@@ -19,7 +20,6 @@ import { NO_SCHEDULE, PERIODS, type Schedule } from '../../pool/jobs/snapshot-sc
 import type { Host } from '../api/host.js';
 import { always, operation, scoped, type Parsed } from '../api/operation.js';
 import { lookUp, spelledInPool } from '../api/paths.js';
-import { afterChange } from '../api/replacement.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import {
   address,

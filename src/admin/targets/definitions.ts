@@ -2,11 +2,12 @@
 import * as v from 'valibot';
 import { about, integer, text, texts } from '../../base/data/schemas.js';
 import { isErrno, refuse } from '../../base/errors.js';
+import { afterChange } from '../../base/values/change.js';
 import { type Access, accessFields, natsUrl } from '../../copies/targets/access.js';
 import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../copies/targets/limits.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Parsed } from '../api/operation.js';
-import { afterChange, replacementWarnings } from '../api/replacement.js';
+import { replacementWarnings } from '../api/replacement.js';
 
 export const addFields = {
   name: text,

@@ -7,7 +7,7 @@ import { ignoreFailure, OperatingError, orElse, refuse } from '../../base/errors
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWord } from '../../base/printable.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
-import { readSavedBytes, readSecretText, STANDARD_INPUT } from '../shared/saved-file.js';
+import { readSavedBytes, readSecretText, STANDARD_INPUT } from '../input/saved-file.js';
 import type { KeyContext } from './key-context.js';
 
 /** A shorter passphrase gets a warning. */

@@ -12,7 +12,7 @@ import type { Takes, Given, Parameter, Span } from './parameters.js';
 import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { runInTurns, turnsOf, watchOptions } from './repetitions.js';
-import { expandHome, takesPath } from './typed-paths.js';
+import { expandHome, takesPath } from '../input/typed-paths.js';
 import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
 
 /** The context of a running command. Its functions reach the pool that the command's argument names. */

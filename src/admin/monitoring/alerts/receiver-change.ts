@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { about, type Infer, text } from '../../../base/data/schemas.js';
 import { refuse } from '../../../base/errors.js';
-import { afterChange } from '../../api/replacement.js';
+import { afterChange } from '../../../base/values/change.js';
 import {
   checkTarget,
   findReceiver,

@@ -16,8 +16,8 @@ import { settingKey } from '../../../pool/config/settings.js';
 import { changedSchedule, NO_SCHEDULE, PERIODS, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, parseLast, parseOwnerId, parseSwitch } from '../../shared/parameters.js';
-import { pathOfFile, readSavedText, readSecretText } from '../../shared/saved-file.js';
-import { expandHome } from '../../shared/typed-paths.js';
+import { pathOfFile, readSavedText, readSecretText } from '../../input/saved-file.js';
+import { expandHome } from '../../input/typed-paths.js';
 import { parsePeriod } from '../s3/bucket.js';
 import { readDocument } from '../s3/document.js';
 import { ruleOf } from '../s3/lifecycle.js';
@@ -242,7 +242,7 @@ export function refuseMistakes(output: Output, file: string, found: readonly Mis
 
 /** @throws OperatingError */
 export async function readConfig(output: Output, file: string): Promise<Config> {
-  const yaml = new YamlFile(await readSavedText(file, 'the configuration'));
+  const yaml = new YamlFile(await readSavedText(file, 'the configuration', output));
   const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'));
   const sections = await reader.sections();
   refuseMistakes(output, file, yaml.mistakes);

@@ -10,7 +10,7 @@ import { parseKeep } from '../../../copies/backup/retention.js';
 import { command, type Session } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';
 import { onlyOne, append } from '../../shared/parameters.js';
-import { STANDARD_INPUT } from '../../shared/saved-file.js';
+import { STANDARD_INPUT } from '../../input/saved-file.js';
 import { formatTime } from '../../shared/values.js';
 import { existingPath, newPath } from './places.js';
 import { exchange, progressBar, reportIncomplete } from './transfers.js';

@@ -12,7 +12,7 @@ import type { RepositoryKey } from '../../../copies/backup/repository/api.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { placesOf } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
-import { STANDARD_INPUT } from '../../shared/saved-file.js';
+import { STANDARD_INPUT } from '../../input/saved-file.js';
 import { assignment } from '../mounting/service-units.js';
 import { readText } from '../mounting/system.js';
 

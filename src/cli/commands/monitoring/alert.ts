@@ -42,7 +42,7 @@ import type { Context } from '../../shared/context.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, onlyOne, repeated } from '../../shared/parameters.js';
 import { runInTurns } from '../../shared/repetitions.js';
-import { readSecretText } from '../../shared/saved-file.js';
+import { readSecretText } from '../../input/saved-file.js';
 import { needsChange, UNSET } from '../../shared/single-changes.js';
 import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';

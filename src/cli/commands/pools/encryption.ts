@@ -45,7 +45,7 @@ import { recordSuccess } from '../../shared/audited.js';
 import { noun, command, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL } from '../../shared/parameters.js';
-import { STANDARD_INPUT } from '../../shared/saved-file.js';
+import { STANDARD_INPUT } from '../../input/saved-file.js';
 import type { Work } from '../../shared/with-pool.js';
 import { warnOfBootKeys } from '../mounting/boot-keys.js';
 

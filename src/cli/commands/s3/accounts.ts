@@ -20,7 +20,7 @@ import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { names, parseOwnerId, type Given, POOL, parseExpiry, parseSeconds, repeated } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
-import { readSecretText } from '../../shared/saved-file.js';
+import { readSecretText } from '../../input/saved-file.js';
 import { noneYet, formatNames, formatTime, formatDay } from '../../shared/values.js';
 import { readBytes, readDocument } from './document.js';
 

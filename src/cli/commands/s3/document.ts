@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { decodeText } from '../../../base/values/text.js';
 import { ACCOUNT_LIMITS } from '../../../engine/namespace/limits.js';
-import { pathOfFile, readUpTo, refuseEncoding, STANDARD_INPUT } from '../../shared/saved-file.js';
+import { pathOfFile, readUpTo, refuseEncoding, STANDARD_INPUT } from '../../input/saved-file.js';
 
 function refuseSize(file: string, what: string, bytesMax: number): never {
   throw new OperatingError('EFBIG', `a ${what} can have at most ${bytesMax} bytes`, { path: pathOfFile(file) });

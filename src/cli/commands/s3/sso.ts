@@ -7,7 +7,7 @@ import { SSO_CALLBACK_PATH } from '../../../frontend/console/api/messages.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, names, parseOwnerId, POOL, repeated, type Given } from '../../shared/parameters.js';
-import { readSecretText } from '../../shared/saved-file.js';
+import { readSecretText } from '../../input/saved-file.js';
 import { formatNames } from '../../shared/values.js';
 
 const PROVIDER = { ...POOL, '<PROVIDER>': 'the name that "ostraka sso list" shows' } as const;

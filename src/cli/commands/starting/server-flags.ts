@@ -7,7 +7,7 @@ import { DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js
 import { DEFAULT_LISTEN, parseListen } from '../../../pool/config/s3-settings.js';
 import type { ServerOptions } from '../../../pool/config/server-settings.js';
 import { parseSwitch, repeated, type Given, type Parameter, type Takes, onlyOne } from '../../shared/parameters.js';
-import { expandHome, takesPath } from '../../shared/typed-paths.js';
+import { expandHome, takesPath } from '../../input/typed-paths.js';
 import { CONSOLE_OPTIONS, consoleChange, S3_OPTIONS, s3Change } from '../s3/server-options.js';
 
 type ConsoleOptions = Omit<typeof CONSOLE_OPTIONS, `--listen ${string}`>;

@@ -22,7 +22,7 @@ import { MAIL, parseSmtpServer } from '../monitoring/mail-options.js';
 import { refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
 import type { Schedule } from '../../../pool/jobs/snapshot-schedule.js';
 import { onlyOne, type Given, repeated } from '../../shared/parameters.js';
-import { pathInAnswer, pathsInAnswer } from '../../shared/typed-paths.js';
+import { pathInAnswer, pathsInAnswer } from '../../input/typed-paths.js';
 import { expandDirectories } from './server-pool.js';
 
 export const DEFAULT_SNAPSHOTS = 'hourly=24,daily=30,monthly=12';

@@ -10,7 +10,7 @@ import { BACKLOG_DEFAULT } from '../../../copies/targets/limits.js';
 import { warnOfReaders } from '../../keys/read-secret.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { type Given, invalid, names, POOL, onlyOne } from '../../shared/parameters.js';
-import { readSecretText } from '../../shared/saved-file.js';
+import { readSecretText } from '../../input/saved-file.js';
 import { needsChange, UNSET, unsetKeys } from '../../shared/single-changes.js';
 import { formatNames, present } from '../../shared/values.js';
 import { ownCredentials, NEW_CREDENTIALS, newCredentials } from '../backups/places.js';

@@ -6,31 +6,24 @@ import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { promisify } from 'node:util';
 import { gunzip } from 'node:zlib';
-import type { ReadEntry } from 'tar';
-import { KiB, MiB } from '../../../base/limits.js';
+import { MiB } from '../../../base/limits.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
 import { type BucketCall, notImplemented } from '../calls/call.js';
 import { quoted } from '../calls/formats.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
+import type { Entry } from './tar-archive.js';
 
 const HEADER = 'x-amz-meta-snowball-auto-extract';
 const OPTION = 'x-amz-meta-minio-snowball-';
 /** It holds before and after decompression. */
 const ARCHIVE_BYTES_MAX = 64 * MiB;
 const ARCHIVES_AT_ONCE = 2;
-const PARSE_STEP_BYTES = 256 * KiB;
 
 /** These describe the archive, and not the objects. */
 const ARCHIVE_HEADER = /^(content-|x-amz-(checksum-|sdk-checksum-|trailer|decoded-|meta-(minio-)?snowball-))/;
 
 let archives = 0;
-
-interface Entry {
-  readonly path: string;
-  readonly type: ReadEntry['type'];
-  readonly pieces: Buffer[];
-}
 
 export const isSnowball = ({ headers }: S3Request): boolean => headers.get(HEADER)?.toLowerCase() === 'true';
 
@@ -56,36 +49,6 @@ async function receiveArchive(body: Body): Promise<{ archive: Buffer; md5: strin
     },
   );
   return { archive, md5 };
-}
-
-async function entriesOf({ clock }: BucketCall, archive: Buffer): Promise<Entry[]> {
-  // The parser would decompress without a limit.
-  if (isGzip(archive) || archive.toString('latin1', 257, 262) !== 'ustar') {
-    throw unreadable('it must be a tar file, either plain or compressed with gzip');
-  }
-  const { Parser } = await import('tar/parse');
-  const parser = new Parser({ strict: true, brotli: false, zstd: false });
-  const entries: Entry[] = [];
-  const faults: string[] = [];
-  parser.on('error', ({ message }: Error) => faults.push(message));
-  parser.on('ignoredEntry', ({ type }: ReadEntry) => faults.push(`it has an entry of the type ${type}`));
-  parser.on('meta', (records: string) => {
-    if (/^\d+ (minio|GNU\.sparse)\./m.test(records)) {
-      faults.push('an entry is sparse, or has a version or metadata of its own');
-    }
-  });
-  parser.on('entry', (entry: ReadEntry) => {
-    const pieces: Buffer[] = [];
-    entries.push({ path: entry.path, type: entry.type, pieces });
-    entry.on('data', (piece: Buffer) => pieces.push(piece));
-  });
-  for (let at = 0; at < archive.length && faults.length === 0; at += PARSE_STEP_BYTES) {
-    parser.write(archive.subarray(at, at + PARSE_STEP_BYTES));
-    await clock.yield();
-  }
-  parser.end();
-  if (faults[0] !== undefined) throw unreadable(faults[0]);
-  return entries;
 }
 
 /** Returns undefined for an entry that becomes no object. */
@@ -122,7 +85,13 @@ function bodyOf({ hashing }: BucketCall, pieces: readonly Buffer[]): Body {
 async function unpack(call: BucketCall, put: Handler): Promise<S3Response> {
   const { request } = call;
   const { archive, md5 } = await receiveArchive(request.body);
-  const entries = await entriesOf(call, archive);
+  if (isGzip(archive) || archive.toString('latin1', 257, 262) !== 'ustar') {
+    throw unreadable('it must be a tar file, either plain or compressed with gzip');
+  }
+  const { readTar } = await import('./tar-archive.js');
+  const { entries, fault } = await readTar(archive, call.clock);
+  if (fault !== undefined) throw unreadable(fault);
+
   const objects = entries.map((entry) => ({ key: keyOf(request, entry), pieces: entry.pieces }));
   const headers = new Map([...request.headers].filter(([name]) => !ARCHIVE_HEADER.test(name)));
   for (const { key, pieces } of objects) {

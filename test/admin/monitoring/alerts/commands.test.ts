@@ -38,7 +38,7 @@ t.test('bad receivers are refused', async (t) => {
     }
   }
   t.match(await alert('add', '--command', '/no/such program'), { stderr: /the command does not exist/ });
-  t.match(await alert('add', '--mail', 'root', '--command', '/bin/true'), { stderr: /exactly one/ });
+  t.match(await alert('add', '--mail', 'root', '--command', '/bin'), { stderr: /not an executable/ });
   t.same(['https://hooks.slack.com/services/x', 'https://ntfy.sh/x', 'https://example.org/'].map(formatFor), [
     'slack',
     'ntfy',

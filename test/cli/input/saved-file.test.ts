@@ -7,8 +7,8 @@ import { Secret } from '../../../src/base/crypto/secret.js';
 import { readDocument } from '../../../src/cli/commands/s3/document.js';
 import { readKeyFile, readNewKeyFile } from '../../../src/cli/keys/read-secret.js';
 import { Output } from '../../../src/cli/shared/output.js';
-import { readSecretText } from '../../../src/cli/shared/saved-file.js';
-import { pathInAnswer, pathsInAnswer } from '../../../src/cli/shared/typed-paths.js';
+import { readSecretText } from '../../../src/cli/input/saved-file.js';
+import { pathInAnswer, pathsInAnswer } from '../../../src/cli/input/typed-paths.js';
 import { foldersOf } from '../../../src/pool/config/folders.js';
 import { readSources } from '../../support/sources.js';
 

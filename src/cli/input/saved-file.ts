@@ -6,7 +6,6 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { decodeText, decodeWestern, trimInvisible } from '../../base/values/text.js';
-import type { Output } from './output.js';
 import { expandHome } from './typed-paths.js';
 
 /** The name of a file that means standard input. */
@@ -61,7 +60,11 @@ export function refuseEncoding(file: string, what: string): never {
  * Reads text in UTF-8 or UTF-16.
  * @param output with it, Windows-1252 is accepted too. That is a guess, so it gets a warning.
  */
-export async function readSavedText(file: string, what: string, output?: Pick<Output, 'warning'>): Promise<string> {
+export async function readSavedText(
+  file: string,
+  what: string,
+  output?: { warning(text: string): void },
+): Promise<string> {
   const bytes = await readSavedBytes(file, what);
   const text = decodeText(bytes);
   if (text !== undefined) return text;
