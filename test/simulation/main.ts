@@ -71,7 +71,7 @@ async function report(history: History, { error, lines }: Result): Promise<void>
     `\n${disks} disks, ${code.k}+${code.m}, durability=${durability}, ${clients} clients${encoded === true ? ', encrypted and compressed' : ''}`,
   );
   if (error === undefined || !values.shrink) return;
-  const shrunk = await shrink(history, error);
+  const shrunk = await shrink(history, error, run);
   print('Shrunk history:');
   for (const step of shrunk.history.steps) print(`  ${describeStep(step)}`);
   print(`which fails with: ${shrunk.error.message}`);

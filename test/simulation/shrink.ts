@@ -1,9 +1,7 @@
 /**
  * Shortens a failing history by leaving out steps, many at a time at first, as long as it still fails in the same way.
+ * The random operator (test/operator) uses it too.
  */
-import { run } from './driver.js';
-import type { History } from './history.js';
-import type { Mutation } from './mutations/mutation.js';
 import { Violation } from './violation.js';
 
 /** Histories that are tried at most. */
@@ -13,10 +11,10 @@ function kindOf(error: Error): string {
   return error instanceof Violation ? error.rule : error.name;
 }
 
-export async function shrink(
+export async function shrink<History extends { readonly steps: readonly unknown[] }>(
   history: History,
   error: Error,
-  mutation?: Mutation,
+  run: (history: History) => Promise<{ readonly error?: Error | undefined }>,
 ): Promise<{ history: History; error: Error }> {
   let best = { history, error };
   let runs = 0;
@@ -24,7 +22,7 @@ export async function shrink(
     for (let at = 0; at < best.history.steps.length && runs < RUNS_MAX;) {
       const { steps } = best.history;
       const fewer = { ...best.history, steps: [...steps.slice(0, at), ...steps.slice(at + chunk)] };
-      const result = await run(fewer, mutation);
+      const result = await run(fewer);
       runs++;
       if (result.error !== undefined && kindOf(result.error) === kindOf(error)) {
         best = { history: fewer, error: result.error };

@@ -2,7 +2,7 @@
 import t from 'tap';
 import {
   allRuns,
-  JOURNEY,
+  IN_EVERY_SHARE,
   QUICK_SECONDS_MAX,
   quickTier,
   readDurations,
@@ -25,10 +25,10 @@ const pathsOf = (runs: readonly TestRun[], long: boolean): string[] =>
     .map(({ name }) => `test/${name}.test.ts`)
     .sort();
 
-t.test('the shares complete both tiers, and each has the journey', async (t) => {
+t.test('the shares complete both tiers, and each has the journey and the operator', async (t) => {
   const everyday = files.map(({ path }) => path).filter((path) => !path.startsWith('test/long/'));
   t.same(pathsOf([...quick, ...parts.flat()], false), everyday);
-  t.ok(parts.every((part) => part.some(({ name }) => name === JOURNEY)));
+  for (const common of IN_EVERY_SHARE) t.ok(parts.every((part) => part.some(({ name }) => name === common)));
   const long = files.filter(
     ({ path, text }) => path.startsWith('test/long/') || /^import .*\b(byTier|longOnly)\b/m.test(text),
   );

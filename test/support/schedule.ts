@@ -31,8 +31,8 @@ const DEFAULT_SECONDS = { everyday: 3, long: 200 };
 export const QUICK_SECONDS_MAX = 2350;
 /** With four files at a time, this is about 13 minutes, after some for its programs. All of CI may take 45. */
 export const SHARE_SECONDS_MAX = 3000;
-/** Every share uses the installed package as a user does. */
-export const JOURNEY = 'long/journey/journey';
+/** Every share uses the installed package as a user does, and runs the random operator. */
+export const IN_EVERY_SHARE = ['long/journey/journey', 'long/operator/sample'];
 /**
  * Files are also essential if src/README.md names them or if they read golden files. `data/storage/simulated` runs the
  * suite of I1.
@@ -137,10 +137,10 @@ function divide(runs: readonly TestRun[], count: number): TestRun[][] {
 /** Divides what the quick tier leaves out into as few shares as fit. */
 export function shares(all: readonly TestRun[]): TestRun[][] {
   const quick = quickTier(all);
-  const journey = all.filter(({ name }) => name === JOURNEY);
-  const others = all.filter((run) => !quick.includes(run) && !journey.includes(run));
-  const count = Math.ceil(totalSeconds(others) / (SHARE_SECONDS_MAX - totalSeconds(journey)));
-  return divide(others, count).map((part) => [...journey, ...part]);
+  const common = all.filter(({ name }) => IN_EVERY_SHARE.includes(name));
+  const others = all.filter((run) => !quick.includes(run) && !common.includes(run));
+  const count = Math.ceil(totalSeconds(others) / (SHARE_SECONDS_MAX - totalSeconds(common)));
+  return divide(others, count).map((part) => [...common, ...part]);
 }
 
 /** Turns a share's number, counted from 1, or a commit id into the number of one of `count` shares. */
