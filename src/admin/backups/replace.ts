@@ -11,6 +11,13 @@ import { replacementWarnings } from '../api/replacement.js';
 
 type Named = Readonly<Partial<Record<'every' | 'accounts', unknown>>>;
 
+export function droppedPaths(old: Settings, wanted: Settings): string[] {
+  const paths = chosenPaths(wanted).map(shown);
+  return chosenPaths(old)
+    .map(shown)
+    .filter((path) => !paths.includes(path));
+}
+
 /** The schedule, the accounts, and more parity or verification than the default are protections. */
 export function replacing(old: Backup, wanted: Settings, named: Named): { settings: Settings; warnings: string[] } {
   let settings = wanted;
@@ -38,9 +45,6 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
   if (old.keep !== undefined && wanted.keep === undefined) dropped.push(`--keep ${formatKeep(old.keep)}`);
   if (old.limit !== undefined && wanted.limit === undefined) dropped.push(`--limit ${old.limit}`);
   if (old.expiresOthers && !wanted.expiresOthers) dropped.push('--expire-others');
-  const paths = chosenPaths(wanted).map(shown);
-  for (const path of chosenPaths(old).map(shown)) {
-    if (!paths.includes(path)) dropped.push(`--path ${path}`);
-  }
+  dropped.push(...droppedPaths(old, wanted).map((path) => `--path ${path}`));
   return { settings, warnings: replacementWarnings({ kept, dropped }, 'ostraka backup set') };
 }

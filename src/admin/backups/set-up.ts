@@ -37,7 +37,7 @@ import {
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
-import { replacing } from './replace.js';
+import { replacing, droppedPaths } from './replace.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
 async function headerAt(host: Host, access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
@@ -158,6 +158,9 @@ function movedTo(
   }
   const own = whole === undefined ? place : partAddress(place, cluster?.partition ?? 0);
   const takesKeys = place.startsWith('s3://') && parseStoreAddress(place).profile === undefined;
+  if (request.credentials !== undefined && !takesKeys) {
+    refuse('EINVAL', 'only an s3:// address without a profile takes credentials');
+  }
   const storeKeys = request.credentials ?? (takesKeys ? target.credentials : undefined);
   return { target: { ...target, address: own, credentials: storeKeys }, whole: whole && place };
 }
@@ -338,6 +341,8 @@ export const setUpOperations = [
         backups.edit(request.name, work, async (old) => {
           const settings = await changed(host, old, request);
           checkDestination(host, settings);
+          const dropped = droppedPaths(old, settings);
+          if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
           if (settings.target === old.target) return settings;
           const examined = await examineRepository(host, settings, undefined, work);
           warnings.push(...(examined?.warnings ?? []));

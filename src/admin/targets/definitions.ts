@@ -6,6 +6,7 @@ import { afterChange } from '../../base/values/change.js';
 import { type Access, accessFields, natsUrl } from '../../copies/targets/access.js';
 import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../copies/targets/limits.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
+import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { Parsed } from '../api/operation.js';
 import { replacementWarnings } from '../api/replacement.js';
 
@@ -62,6 +63,11 @@ export function withChange({ row, access }: Present, change: Parsed<typeof setFi
   };
   if (old.token !== undefined && change.token === undefined && serverOf(old) !== serverOf(wanted)) {
     refuse('EINVAL', 'the token is not passed on to another server', 'Give --token-file FILE, or --unset token-file.');
+  }
+  const getsProfile =
+    wanted.kind === 's3' && change.url !== undefined && parseStoreAddress(change.url).profile !== undefined;
+  if (getsProfile && wanted.credentials !== undefined) {
+    refuse('EINVAL', "the target's own keys would take the place of the profile", 'Add --unset credentials.');
   }
   return wanted;
 }

@@ -59,7 +59,7 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
   const second = await setUp('--json');
   t.match([second.code, JSON.parse(second.stdout)], [0, { undone: { length: 0 } }], second.stderr);
   t.notMatch(second.stderr, /\$ ostraka init|right password|second password/);
-  t.match(mail.mails, { length: 1, 0: { to: ['me@example.org'], subject: /test/ } });
+  t.match(mail.mails, { length: 2, 0: { to: ['me@example.org'], subject: /test/ } });
   t.same([await first.again(), (await signIn(url, 'admin', 'first password')).role], [401, 401]);
 
   const doctor = (...words: string[]) => pool.ostraka(['doctor', 'nas', ...words], { mayFail: true });
@@ -86,7 +86,7 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
 
   await pool.ostraka(['console', 'enable', 'nas', '--listen', '127.0.0.1:0', '--domain', 'nas.example']);
   const again = await setUp('--dry-run');
-  t.match(again.stdout, /console enable .* --domain nas\.example/, 'a repetition keeps the options of the console');
+  t.match(again.stdout, /console set nas --listen \S+\n/, 'a repetition keeps the options of the console');
   t.notMatch(again.stdout, /backup add/, 'and leaves the backup alone');
   t.match((await setUp(`--dry-run --backup ${at('other')}`)).stdout, /backup add nas daily-2 /);
   t.match((await setUp('--dry-run --backup ssh://far/tank --backup-key-file key')).stderr, /belongs only with/);

@@ -4,7 +4,7 @@ import { DAY_MS } from '../../../src/base/limits.js';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { ruleOf, type RuleArguments } from '../../../src/cli/commands/s3/lifecycle.js';
+import { ruleOf, type RuleArguments } from '../../../src/cli/commands/s3/lifecycle-options.js';
 import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { DOUBT_MS } from '../../../src/engine/namespace/transactions/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycle-service.js';

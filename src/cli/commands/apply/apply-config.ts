@@ -119,6 +119,10 @@ async function carryOut(client: Client, steps: readonly Step[], applied: Applied
       for (const request of statement.requests) await client.request(request);
       applied.changes.push(changeOf(statement));
       holding.push(statement);
+      // If this run is killed, the next must still know that the operator may have revoked it since.
+      if (statement.isCredential) {
+        await client.request({ verb: 'apply-record', facts: [factOf(statement)], store: 'add' });
+      }
     } catch (thrown) {
       applied.error ??= asOperatingError(thrown);
       applied.failed.push({ ...changeOf(statement), reason: sentenceOf(thrown) });

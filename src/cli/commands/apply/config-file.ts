@@ -20,7 +20,7 @@ import { pathOfFile, readSavedText, readSecretText } from '../../input/saved-fil
 import { expandHome } from '../../input/typed-paths.js';
 import { parsePeriod } from '../s3/bucket.js';
 import { readDocument } from '../s3/document.js';
-import { ruleOf } from '../s3/lifecycle.js';
+import { ruleOf } from '../s3/lifecycle-options.js';
 import { itemsOf, plainOf, textOf, YamlFile, type Located, type Mistake, type Value } from './yaml-file.js';
 
 const flagOf = (value: Value, name: string): boolean => parseSwitch(textOf(value), name);

@@ -3,7 +3,7 @@ import { copiedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
-import { refuse } from '../../../base/errors.js';
+import { refuse, isErrno } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
 import { checkBackupName } from '../../../copies/backup/definitions.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
@@ -146,7 +146,7 @@ first point of each, and the newest.`,
       name,
       address,
       ...pathFields(paths),
-      every: replace ? every : (every ?? undefined),
+      every,
       keep,
       limit,
       accounts,
@@ -156,7 +156,12 @@ first point of each, and the newest.`,
       verifyEvery,
       ...repository,
     } as const;
-    return { ...opened, key: repository?.key, answer: await client.request(request) };
+    const added = await client.request(request).catch((thrown: unknown) => {
+      // A daemon of an earlier release ends a schedule that is left out, and does not take null.
+      if (!isErrno(thrown, 'EPROTO') || every !== null) throw thrown;
+      return client.request({ ...request, every: undefined });
+    });
+    return { ...opened, key: repository?.key, answer: added };
   });
   const { warnings = [], recovery, ...report } = answer;
   if (report.cluster_target === undefined) {

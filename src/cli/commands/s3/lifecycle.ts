@@ -1,12 +1,10 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import type { ControlRequest, Client } from '../../../admin/operations.js';
-import { OperatingError, refuse, ignoreFailure } from '../../../base/errors.js';
+import { refuse, ignoreFailure } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
-import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
-import { parseDuration } from '../../../base/values/duration.js';
 import { parseEnd } from '../../../base/values/moment.js';
-import { formatBytes, parseSize } from '../../../base/values/size.js';
+import { formatBytes } from '../../../base/values/size.js';
 import { filterOf, type Moment, type Noncurrent, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
 import { BUCKET_SETTINGS_BYTES_MAX } from '../../../engine/namespace/limits.js';
@@ -20,26 +18,11 @@ import {
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
-import { repeated, type Given, POOL, invalid, forEach, onlyOne } from '../../shared/parameters.js';
+import { repeated, type Given, POOL, forEach, onlyOne } from '../../shared/parameters.js';
 import { changedOptions, replacedOptions, ruleName, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
-
-const RULE = {
-  '--prefix <PREFIX>': 'select the keys that begin with this text',
-  '--tag <TAG=VALUE>': repeated('select the objects with this tag'),
-  '--larger-than <SIZE>': 'select the objects above this size',
-  '--smaller-than <SIZE>': 'select the objects below this size',
-  '--expire <AGE|DATE>': 'delete current versions at this age, such as 30d, or from this day on',
-  '--transition <AGE:CLASS>': repeated('move current versions to a storage class'),
-  '--expire-noncurrent <AGE>': 'remove versions this long after they were replaced or deleted',
-  '--transition-noncurrent <AGE:CLASS>': repeated('move such versions to a storage class'),
-  '--keep-noncurrent <COUNT>': 'remove the noncurrent versions of a key, except the newest COUNT',
-  '--expire-markers': 'remove a delete marker once its key has no versions',
-  '--abort-uploads <AGE>': 'abort unfinished multipart uploads at this age',
-  '--disabled': 'store the rule, but do not apply it',
-} as const;
-export type RuleArguments = Partial<Given<typeof RULE>>;
+import { optionsOf, RULE, type RuleArguments, ruleOf, withTagsOf } from './lifecycle-options.js';
 
 const DRY_RUN = {
   '-n, --dry-run': 'change nothing, and list what the rules would do',
@@ -129,7 +112,15 @@ exist already. They take effect within a minute: try --dry-run first.`,
       const old = rules.find(({ ID }) => ID === id) ?? refuse('ENOENT', `the bucket has no lifecycle rule "${id}"`);
       const earlier = optionsOf(old);
       const options = changedOptions(session, earlier, given, given.unset);
-      const rule = ruleOf(id, options);
+      const losesAge = earlier.expireNoncurrent !== undefined && options.expireNoncurrent === undefined;
+      if (losesAge && options.keepNoncurrent !== undefined && given.keepNoncurrent === undefined) {
+        refuse(
+          'EINVAL',
+          '--keep-noncurrent alone would remove the other versions at once',
+          'Unset it too, or give it again.',
+        );
+      }
+      const rule = withTagsOf(old, ruleOf(id, options));
       if (options.transitionNoncurrent !== earlier.transitionNoncurrent) return merging(rule, []);
       // A document can say more about these than the option.
       return merging({ ...rule, NoncurrentVersionTransitions: old.NoncurrentVersionTransitions }, []);
@@ -202,7 +193,7 @@ function replacing(rules: readonly Rule[], id: string, given: RuleArguments): Ch
   // Alone, that option removes versions.
   if (given.expireNoncurrent !== undefined) protections.push('keepNoncurrent');
   const { options, warnings } = replacedOptions(optionsOf(old), given, protections, 'ostraka lifecycle change');
-  return merging(ruleOf(id, options), warnings);
+  return merging(withTagsOf(old, ruleOf(id, options)), warnings);
 }
 
 function store(
@@ -305,110 +296,6 @@ async function run(output: Output, client: Client, name: string | undefined, dry
   const verdict = dryRun === undefined ? 'Done' : 'Dry run, nothing was changed. The result would be';
   output.line(`${verdict}: ${totalsText(totals)}.`);
   if (totals.failed > 0) process.exitCode = exitCodes.failed.code;
-}
-
-/** A number without a unit counts days, as it does in S3. */
-function daysOf(option: string, text: string): number {
-  const days = /^\s*\d+\s*$/.test(text) ? Number(text) : (parseDuration(text) ?? NaN) / DAY_MS;
-  return Number.isSafeInteger(days) ? days : invalid(option, text, 'Give whole days, such as 30d, 6w or 1y.');
-}
-
-function momentOf(option: string, text: string): Moment {
-  return /^\s*\d{4}-\d\d-\d\d\s*$/.test(text) ? { Date: text.trim() } : { Days: daysOf(option, text) };
-}
-
-function split(option: string, text: string, separator: RegExp, example: string): [string, string] {
-  const at = text.search(separator);
-  return at < 1
-    ? invalid(option, text, `Give it as in ${option} ${example}.`)
-    : [text.slice(0, at), text.slice(at + 1)];
-}
-
-function sizeOf(option: string, text: string | undefined): number | undefined {
-  return text === undefined ? undefined : (parseSize(text) ?? invalid(option, text, 'Give a size such as 500K or 2G.'));
-}
-
-function filterOfOptions({ prefix, tag = [], largerThan, smallerThan }: RuleArguments): Rule['Filter'] {
-  // An unset shell variable must not select the whole bucket.
-  if (prefix === '') invalid('--prefix', prefix, 'To select all objects, omit the option.');
-  const Tags = tag.map((each) => split('--tag', each, /=/, 'kind=log')).map(([Key, Value]) => ({ Key, Value }));
-  const conditions = {
-    Prefix: prefix,
-    ObjectSizeGreaterThan: sizeOf('--larger-than', largerThan),
-    ObjectSizeLessThan: sizeOf('--smaller-than', smallerThan),
-  };
-  const count = Object.values(conditions).filter((value) => value !== undefined).length + Tags.length;
-  if (count <= 1) return { ...conditions, Tag: Tags[0] };
-  return { And: { ...conditions, Tags: Tags.length > 0 ? Tags : undefined } };
-}
-
-function expirationOf({ expire, expireMarkers }: RuleArguments): Rule['Expiration'] {
-  // An expiry removes lone delete markers too.
-  if (expire !== undefined) return momentOf('--expire', expire);
-  return expireMarkers ? { ExpiredObjectDeleteMarker: true } : undefined;
-}
-
-/** The daemon validates the result. @throws OperatingError EINVAL */
-export function ruleOf(id: string, options: RuleArguments): Rule {
-  const { expireNoncurrent, keepNoncurrent, abortUploads } = options;
-  const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
-    texts?.map((text) => split(option, text, /[:=]/, '30d:ARCHIVE'));
-  if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) {
-    invalid('--keep-noncurrent', keepNoncurrent, 'Give a number.');
-  }
-  if (keepNoncurrent !== undefined && expireNoncurrent === undefined && options.transitionNoncurrent !== undefined) {
-    throw new OperatingError('EINVAL', '--keep-noncurrent would remove the other versions before they are moved', {
-      hint: 'Omit it to keep all versions, or add --expire-noncurrent AGE.',
-    });
-  }
-
-  const older = {
-    NoncurrentDays: expireNoncurrent === undefined ? undefined : daysOf('--expire-noncurrent', expireNoncurrent),
-    NewerNoncurrentVersions: keepNoncurrent === undefined ? undefined : Number(keepNoncurrent),
-  };
-  return {
-    ID: id,
-    Status: options.disabled ? 'Disabled' : 'Enabled',
-    Filter: filterOfOptions(options),
-    Expiration: expirationOf(options),
-    Transitions: moves('--transition', options.transition)?.map(([age, StorageClass]) => ({
-      ...momentOf('--transition', age),
-      StorageClass,
-    })),
-    NoncurrentVersionExpiration: (expireNoncurrent ?? keepNoncurrent) === undefined ? undefined : older,
-    NoncurrentVersionTransitions: moves('--transition-noncurrent', options.transitionNoncurrent)?.map(
-      ([age, StorageClass]) => ({
-        NoncurrentDays: daysOf('--transition-noncurrent', age),
-        StorageClass,
-      }),
-    ),
-    AbortIncompleteMultipartUpload:
-      abortUploads === undefined ? undefined : { DaysAfterInitiation: daysOf('--abort-uploads', abortUploads) },
-  };
-}
-
-/** The inverse of `ruleOf`. */
-function optionsOf(rule: Rule | undefined): RuleArguments {
-  const filter = rule && filterOf(rule);
-  const older = rule?.NoncurrentVersionExpiration;
-  const age = (days: number | undefined): string | undefined => (days === undefined ? undefined : `${days}d`);
-  const moment = ({ Days, Date }: Moment = {}): string | undefined => Date?.slice(0, 10) ?? age(Days);
-  return {
-    expire: moment(rule?.Expiration),
-    prefix: filter?.prefix || undefined,
-    tag: filter?.tags.length ? filter.tags.map(({ Key, Value }) => `${Key}=${Value}`) : undefined,
-    largerThan: filter?.above?.toString(),
-    smallerThan: filter?.below?.toString(),
-    transition: rule?.Transitions?.map((move) => `${moment(move)}:${move.StorageClass}`),
-    expireNoncurrent: age(older?.NoncurrentDays),
-    transitionNoncurrent: rule?.NoncurrentVersionTransitions?.map(
-      (move) => `${move.NoncurrentDays ?? 0}d:${move.StorageClass}`,
-    ),
-    keepNoncurrent: older?.NewerNoncurrentVersions?.toString(),
-    expireMarkers: rule?.Expiration?.ExpiredObjectDeleteMarker || undefined,
-    abortUploads: age(rule?.AbortIncompleteMultipartUpload?.DaysAfterInitiation),
-    disabled: rule?.Status === 'Disabled' || undefined,
-  };
 }
 
 function selectionText(rule: Rule): string {

@@ -114,12 +114,14 @@ function notificationOptions({ target, prefix, suffix, events }: NotificationRul
 function replicationRule(
   id: string,
   { prefix = '', tag = [], ...options }: ReplicationOptions,
+  old: ReplicationRule | undefined,
 ): Omit<ReplicationRule, 'priority'> {
   return {
     id,
     target: targetOf(options),
     prefix,
-    tags: tag.map(tagOf),
+    // The name of a stored tag may have an equals sign.
+    tags: tag.map((text) => old?.tags.find(({ key, value }) => `${key}=${value}` === text) ?? tagOf(text)),
     storage_class: options.storageClass,
     enabled: !options.disabled,
     existing: !options.newOnly,
@@ -222,7 +224,7 @@ Each further --prefix gets a rule of its own. A rule that is replaced keeps its
         protections,
         'ostraka replication change',
       );
-      return { rule: { priority: 0, ...old, ...replicationRule(id, options) }, warnings };
+      return { rule: { priority: 0, ...old, ...replicationRule(id, options, old) }, warnings };
     });
   }),
   remoteCommand('change', 'change some options of a rule, and keep the others', {
@@ -232,7 +234,7 @@ Each further --prefix gets a rule of its own. A rule that is replaced keeps its
     storeRule(session, 'replication', { bucket, id }, (old) => {
       if (old === undefined) noSuchRule(id);
       const options = changedOptions(session, replicationOptions(old), given, unset);
-      return { rule: { ...old, ...replicationRule(id, options) } };
+      return { rule: { ...old, ...replicationRule(id, options, old) } };
     }),
   ),
   ...listAndRemove('replication'),
