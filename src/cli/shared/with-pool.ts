@@ -174,6 +174,8 @@ async function join(folders: Folders, pool: PoolDefinition, quiet: boolean | Any
       return { client, unmounted: !['mount', 'serving'].includes(openedFor) };
     }
   } catch (error) {
+    // An open connection would keep the command from exiting.
+    client.close();
     if (!isErrno(error, 'ECONNRESET')) throw error;
   }
   client.close();
