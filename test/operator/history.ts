@@ -32,6 +32,9 @@ export interface History {
   readonly steps: readonly Step[];
 }
 
+/** Actions leave their classes, backups and targets behind, and a pool takes only so many. */
+const ROUNDS_MAX = 5;
+
 /** A closed pool costs two starts of a daemon. */
 const ROUTE_WEIGHTS: Readonly<Record<Route, number>> = { socket: 10, endpoint: 9, closed: 1, far: 1 };
 
@@ -74,6 +77,7 @@ export function historyOf(seed: number, count?: number, only = /./): History {
   const actions = deck.filter(({ name, needsEncryption }) => only.test(name) && (isEncrypted || !needsEncryption));
   if (actions.length === 0) throw new Error(`no action matches ${only}`);
   const length = Math.ceil((count ?? 1) / actions.length);
+  if (length > ROUNDS_MAX) throw new Error(`these actions allow at most ${ROUNDS_MAX * actions.length} steps`);
   const rounds = Array.from({ length }, (_, round) => roundOf(seed, round, actions));
   return { seed, isEncrypted, steps: rounds.flat().slice(0, count) };
 }

@@ -62,7 +62,7 @@ export const mutations: readonly Mutation[] = [
     broken: 'void (',
     seed: 30,
     action: 'backup run after damage',
-    finding: /./,
+    finding: /files arrived whole/,
   },
   {
     name: 'a file from a private folder is restored for all to read',

@@ -1,7 +1,7 @@
 /** The tree /docs, which snapshots and backups copy. It changes only between commands, so its state is known. */
 import { hash } from 'node:crypto';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { differences, digests } from '../../support/tree.js';
 import { claim } from '../action.js';
 import type { Dice } from '../dice.js';
@@ -10,8 +10,8 @@ import type { Dice } from '../dice.js';
 export type State = ReadonlyMap<string, string>;
 
 export const FOLDERS = ['taxes', 'photos', 'old letters'];
-/** Only the mode of its folder keeps other users from this file. */
-export const PRIVATE_FILE = 'private/salaries';
+/** Only the mode of its top folder keeps other users from this file. */
+export const PRIVATE_FILE = 'private/2031/salaries';
 
 export class Documents {
   state: State = new Map();
@@ -24,6 +24,7 @@ export class Documents {
       await this.#write(`${folder}/first`, dice.bytes(200_000));
     }
     await mkdir(join(this.root, 'private'), { mode: 0o700 });
+    await mkdir(join(this.root, dirname(PRIVATE_FILE)));
     await this.#write(PRIVATE_FILE, dice.bytes(500));
   }
 

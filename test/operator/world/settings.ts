@@ -16,7 +16,7 @@ export const ANY = {};
 const NO_SETTINGS = {
   alert: ['pending', 'failures', 'error', 'delivered_at', 'dropped'],
   backup: ['last_good', 'last_failure', 'overdue', 'running', 'damage', 'risks', 'verified_at'],
-  bucket: ['uploads', 'public', 'public_access_blocks'],
+  bucket: ['uploads', 'public', 'acls_ignored', 'public_access_blocks'],
   class: ['survives', 'survives_now', 'disks', 'stored_bytes', 'free_bytes'],
   group: ['member_count'],
   key: ['admin', 'uid', 'gid'],
