@@ -54,7 +54,7 @@ export interface Plan {
   readonly hasSeveralSteps?: true;
   /** The command ends the connections of S3, or stops the pool and needs an idle mount for that. */
   readonly interrupts?: 's3' | 'pool' | undefined;
-  /** The exit code with which the command may report damage that the plan has made. */
+  /** The exit code with which the command may report damage that the test has made. */
   readonly mayReport?: number | undefined;
   /** Says whether an interrupted attempt has done the work. By default the named settings show that. */
   readonly isDone?: () => Promise<boolean>;
@@ -62,7 +62,7 @@ export interface Plan {
   readonly doneCode?: number;
   /** The claim holds only for as long as the daemon lives. */
   readonly endsWithDaemon?: true;
-  /** Acts on the claim of exit code 0. Nothing is printed if an interrupted attempt had done the work. */
+  /** Acts on the claim. `printed` is undefined if the command has reported damage, or has found its work done. */
   readonly check?: (printed: Printed | undefined) => Promise<unknown>;
 }
 

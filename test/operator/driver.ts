@@ -59,7 +59,7 @@ async function carryOut(world: World, step: Step, action: Action, plan: Plan, be
     const wasSent = operation === undefined || !RUNNING.includes(step.route) || first.verbs.includes(operation);
     if (!wasSent) throw new Error(`the action has not sent ${operation}, but only ${first.verbs.join(', ')}`);
   }
-  if (hasEnded(first)) return first.printed;
+  if (first.code === 0 || !first.wasDisturbed) return first.printed;
 
   world.log(`  ${describeExit(first).split('\n')[0]}`);
   const hasNewSettings = await checkFailure(world, plan, before);

@@ -1,11 +1,19 @@
 /** The jobs and the settings of the pool. */
 import { readFile, rm, writeFile } from 'node:fs/promises';
+import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { claim, someOptions, words, type Action } from '../action.js';
 import type { World } from '../world/world.js';
 import { inDays, newFile } from './subjects.js';
 
 async function blobsOf(world: World, path: string) {
   return (await world.call('where', { path })).blobs;
+}
+
+/** Dedup and compaction say that they fail if they meet damage. They must succeed once it is repaired. */
+async function repairAndRepeat(world: World, job: string): Promise<void> {
+  claim(`${job} has failed because of real damage`, world.disks.rotten !== undefined);
+  await world.runJob('scrub');
+  await world.runJob(job);
 }
 
 export const jobActions: readonly Action[] = [
@@ -34,7 +42,14 @@ export const jobActions: readonly Action[] = [
       await world.documents.edit(dice);
       for (const disk of offline) await world.call('online', { disk });
       const job = dice.pick(['heal', 'rebalance', 'compact']);
-      return { command: words`${job} tank --watch`, check: () => world.disks.pullAllowed(dice) };
+      return {
+        command: words`${job} tank --watch`,
+        mayReport: job === 'compact' ? exitCodes.disks.code : undefined,
+        async check(printed) {
+          if (printed === undefined) await repairAndRepeat(world, job);
+          await world.disks.pullAllowed(dice);
+        },
+      };
     },
   },
   {
@@ -44,11 +59,14 @@ export const jobActions: readonly Action[] = [
     async plan(world, dice) {
       const { folder, path, content } = await newFile(world, dice);
       const twin = `${folder}/twin`;
+      await world.disks.awaitRedundancy();
       await world.awaitJob('dedup');
       await writeFile(world.pool.at(twin), content);
       return {
         command: words`dedup tank --watch`,
-        async check() {
+        mayReport: exitCodes.disks.code,
+        async check(printed) {
+          if (printed === undefined) await repairAndRepeat(world, 'dedup');
           claim('the blobs of an equal file', await blobsOf(world, twin), await blobsOf(world, path));
           await rm(world.pool.at(path));
           claim('the file that is left', await readFile(world.pool.at(twin)), content);
