@@ -25,6 +25,7 @@ import { isOnDisk } from '../pool/config/state-on-disks.js';
 import { readOnlyError } from '../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, serverSettingsKey } from '../metadata/index/schema/pool-rows.js';
 import { readReceiverList, receiverListSchema, restoreReceivers } from '../admin/monitoring/alerts/receivers.js';
+import { snakeCase } from '../base/values/snake-case.js';
 import type { Pool } from '../pool/pool.js';
 
 const SCRUB_INTERVAL_MS = 30 * DAY_MS;
@@ -62,6 +63,20 @@ function earlierServers(own: Copy, copy: Copy, isNew: boolean): Copy {
   };
 }
 
+/** An option that has always been given may undo what a command has set since. The addresses belong to each start. */
+function overridden(server: string, before: object | undefined, after: object): string[] {
+  const present = new Map(Object.entries(after));
+  const stored = new Map(Object.entries(before ?? after));
+  const names = [...new Set([...stored.keys(), ...present.keys()])].filter(
+    (name) => name !== 'host' && name !== 'port',
+  );
+  const changed = names.filter((name) => !isDeepStrictEqual(stored.get(name), present.get(name)));
+  if (changed.length === 0) return [];
+  return [
+    `the options of this start have changed these stored settings of ${server}: ${changed.map(snakeCase).join(', ')}.`,
+  ];
+}
+
 function failsWith(outcome: string): (thrown: unknown) => never {
   return (thrown) => {
     const { code, message } = asOperatingError(thrown);
@@ -71,6 +86,8 @@ function failsWith(outcome: string): (thrown: unknown) => never {
 
 class Server implements ServerControl {
   readonly #storing = new Mutex();
+  /** The settings of S3 and the console before `start`. */
+  #beforeStart: Copy | undefined;
 
   constructor(
     private readonly service: Service,
@@ -100,7 +117,13 @@ class Server implements ServerControl {
       : undefined;
     if (isNew && copy?.alerts !== undefined) await restoreReceivers(folders, definition.name, copy.alerts);
 
-    const wanted = withServerOptions(earlierServers(own, copy ?? {}, isNew), options);
+    const earlier = earlierServers(own, copy ?? {}, isNew);
+    const wanted = withServerOptions(earlier, options);
+    this.#beforeStart = earlier;
+    warnings.push(
+      ...overridden('S3', earlier.s3, wanted.s3),
+      ...overridden('the console', earlier.console, wanted.console),
+    );
     await this.service.configureS3(wanted.s3);
     await this.service.configureConsole(options.console === null ? undefined : wanted.console);
     const website = own.website ?? (isNew ? copy?.website : undefined);
@@ -121,6 +144,18 @@ class Server implements ServerControl {
       warnings.push(asOperatingError(thrown).message);
     });
     return warnings;
+  }
+
+  async cancelStart(): Promise<void> {
+    const { folders, definition } = this.dependencies;
+    const earlier = this.#beforeStart;
+    if (earlier?.s3 === undefined) return;
+    await changeDefinition(folders, definition.name, (now) => ({
+      ...now,
+      s3: earlier.s3,
+      console: now.console && earlier.console,
+    }));
+    await this.store(earlier);
   }
 
   listen(): Promise<void> {

@@ -217,3 +217,38 @@ await t.test('through --endpoint, with JSON', async (t) => {
   t.match(JSON.parse(stdout), { dry_run: false, changes: [{ line: 3, subject: 'policy "remote"', action: 'create' }] });
   t.same(await actions(everything('remote')), []);
 });
+
+await t.test('a start tells the edits of its file from the changes of commands', async (t) => {
+  const start = (text: string): Promise<string[]> => actions(text, { atStart: true });
+  const user = (fields: string): string => `users: { eve: { ${fields} } }`;
+  await start(user('disabled: true, policies: [readonly, writeonly]'));
+  await actions(user('disabled: false, policies: [readonly]'));
+  await socket.request({ verb: 'policy-attach', policies: ['writeonly'], users: ['eve'] });
+  t.same(await start(user('disabled: true, policies: [readonly]')), ['disable']);
+
+  for (const secret of ['dummy-first', 'dummy-second']) {
+    process.env.EVE = secret;
+    await start(user('keys: { eve: { secret-env: EVE } }'));
+  }
+  process.env.EVE = 'dummy-first';
+  t.same(await start(user('keys: { eve: { secret-env: EVE, disabled: true } }')), ['disable'], 'no old secret returns');
+
+  const rules = (count: number): string => `
+snapshots: { hourly: ${count}, daily: 7 }
+buckets: { edited: { lifecycle: { paused: &rule { expire: 9d, abort-uploads: ${count}d }, longer: *rule } } }`;
+  await start(rules(1));
+  await socket.request({ verb: 'snapshot-schedule', counts: { daily: 365 } });
+  await rig.pool.ostraka(['lifecycle', 'change', rig.pool.name, 'edited', 'paused', '--disabled']);
+  await rig.pool.ostraka(['lifecycle', 'change', rig.pool.name, 'edited', 'longer', '--expire', '1y']);
+  t.same(await start(rules(2)), ['set the lifecycle rule "paused"', 'keep 2 hourly']);
+  t.has(await socket.request({ verb: 'lifecycle-show', bucket: 'edited' }), { rules: [{ Status: 'Disabled' }] });
+});
+
+await t.test('a Deny with accents gets a warning, unless it has both spellings', async (t) => {
+  const denying = (...names: string[]): string => {
+    const Resource = names.map((name) => `arn:aws:s3:::data/${name}/*`);
+    return JSON.stringify({ policies: { pay: { Statement: { Effect: 'Deny', Action: 's3:*', Resource } } } });
+  };
+  t.match((await apply(denying('L\u00f6hne'))).warnings, [/Lo\\u0308hne/]);
+  t.same((await apply(denying('L\u00f6hne', 'Lo\u0308hne'))).warnings, []);
+});

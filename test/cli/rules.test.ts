@@ -21,7 +21,12 @@ const commands = new Map(leavesOf(program).map((each) => [titleOf(each), each]))
 /** Runs a command that has these options, and returns what its action got. */
 async function probe(takes: Takes, words: readonly string[]) {
   const seen = { got: '', said: '', printed: '' };
-  const sink = (field: 'said' | 'printed') => ({ write: (text: string) => Boolean((seen[field] += text)) });
+  const sink = (field: 'said' | 'printed') => ({
+    write: (text: string) => {
+      seen[field] += text;
+      return true;
+    },
+  });
   const parent = new Command().exitOverride().configureOutput({ writeErr: sink('said').write });
   const declared = command('probe', '', { takes }).action(async ({ output }, given) => {
     seen.got += JSON.stringify(given, (_, value: unknown) => (value instanceof Map ? [...value] : value));

@@ -177,3 +177,29 @@ await t.test("a new password keeps the name of the console's operator", async (t
   await ostraka('console password POOL --user ann --password-file HERE/secret');
   t.has(await ostraka('console password POOL --password-file HERE/secret'), { name: 'ann' });
 });
+
+await t.test('the rules of several prefixes keep their names', async (t) => {
+  await ostraka('lifecycle set POOL other old --prefix a/ --prefix b/ --prefix c/ --expire 30d');
+  const rules = [
+    { ID: 'old', Expiration: { Days: 365 } },
+    { ID: 'old-b/', Expiration: { Days: 365 } },
+    { ID: 'old-c/' },
+  ];
+  t.match(await ostraka('lifecycle set POOL other old --prefix b/ --prefix a/ --expire 1y'), [
+    {},
+    { rules, warnings: [/stay as they are: old-c\/\./] },
+  ]);
+});
+
+await t.test('a backup of some directories says what it lacks', async (t) => {
+  for (const name of ['B\u00fcro', 'Bu\u0308ro']) await mkdir(pool.at(`other/${name}`));
+  const added = JSON.stringify(
+    await ostraka('backup add POOL part --to HERE/part --unencrypted --path other/B\u00fcro'),
+  );
+  for (const text of ['a part of the bucket', 'second Unicode spelling', '--into other/B\u00fcro']) {
+    t.match(added, text);
+  }
+  t.has(await ostraka('backup set POOL part --path other/B\u00fcro --path other/Bu\\xcc\\x88ro'), {
+    paths: ['/other/Bu\u0308ro', '/other/B\u00fcro'],
+  });
+});

@@ -8,7 +8,7 @@ import { systemRandom } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { hashPassword, isPassword } from '../../base/crypto/password-hash.js';
 import { text } from '../../base/data/schemas.js';
-import { refuse } from '../../base/errors.js';
+import { refuse, ignoreFailure } from '../../base/errors.js';
 import { readOnlyError, type IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, jsonSetting, operatorKey } from '../../metadata/index/schema/pool-rows.js';
 import { KEY_ID } from '../../engine/namespace/api/accounts.js';
@@ -17,7 +17,10 @@ import { PASSWORD_BYTES, PASSWORD_CHECKS_MAX } from '../limits.js';
 const SALT_BYTES = 32;
 
 const hex = v.pipe(text, v.regex(/^[\da-f]{64}$/));
-const rowSchema = v.object({ name: text, salt: hex, scrypt: hex });
+const accountSchema = v.object({ name: text, salt: hex, scrypt: hex });
+/** `revoked` has the earlier root credentials of a server whose S3 key was revoked, newest first. */
+const rowSchema = v.object({ ...accountSchema.entries, revoked: v.optional(v.array(accountSchema)) });
+const REVOKED_MAX = 16;
 
 /**
  * The rules are those of an access key, because a server's root user is one too. No message repeats a value.
@@ -57,12 +60,35 @@ export class OperatorAccount {
     return this.#hashing.enqueue(() => isPassword(password, row.salt, row.scrypt)).finally(() => this.#checks--);
   }
 
+  /** Remembers that the S3 key of the present credentials was revoked. */
+  async markRevoked(): Promise<void> {
+    const row = await jsonSetting(this.index, operatorKey(), rowSchema);
+    if (row === undefined) return;
+    const { revoked = [], ...account } = row;
+    const marked = { ...account, revoked: [account, ...revoked].slice(0, REVOKED_MAX) };
+    await this.index.transact((tx) => tx.put(operatorKey(), encodeSetting(JSON.stringify(marked))));
+  }
+
+  async wasRevoked(name: string, password: string): Promise<boolean> {
+    const row = await jsonSetting(this.index, operatorKey(), rowSchema);
+    for (const each of row?.revoked ?? []) {
+      if (each.name === name && (await isPassword(password, each.salt, each.scrypt))) return true;
+    }
+    return false;
+  }
+
   /** Resolves when the change is durable. Without credentials, the account is removed. @throws OperatingError */
   async set(wanted?: { readonly name: string; readonly password: string }): Promise<void> {
     if (wanted !== undefined) checkOperator(wanted.name, wanted.password);
     if (!this.index.writable) throw readOnlyError('EROFS');
     const salt = Buffer.from(systemRandom.bytes(SALT_BYTES)).toString('hex');
-    const row = wanted && { name: wanted.name, salt, scrypt: await hashPassword(wanted.password, salt) };
+    const earlier = await jsonSetting(this.index, operatorKey(), rowSchema).catch(ignoreFailure);
+    const row = wanted && {
+      revoked: earlier?.revoked,
+      name: wanted.name,
+      salt,
+      scrypt: await hashPassword(wanted.password, salt),
+    };
     await this.index.transact((tx) =>
       row ? tx.put(operatorKey(), encodeSetting(JSON.stringify(row))) : tx.delete(operatorKey()),
     );

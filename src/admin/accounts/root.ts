@@ -17,6 +17,11 @@ export const ROOT_USER = 'root';
 
 const ROOT_KEYS_MAX = 100;
 
+function isRevoked(accounts: AccountView, id: string): boolean {
+  const key = accounts.accessKey(id);
+  return key === undefined || key.disabled || key.expiresSeconds !== undefined;
+}
+
 /** Says how the operator has revoked the root key, if so. */
 function revocationOf(accounts: AccountView, id: string, secret: string): string | undefined {
   const key = accounts.accessKey(id);
@@ -75,6 +80,10 @@ export async function setRoot(
     const isFirstStart = known.length === 0;
     const key = accounts.accessKey(name);
     const wasMade = known.includes(name) && (isOperator || key?.secret === password);
+    const replacesRevoked =
+      !wasMade && previous !== undefined && known.includes(previous) && isRevoked(accounts, previous);
+    if (replacesRevoked) await operator.markRevoked();
+    const staysRevoked = !wasMade && (await operator.wasRevoked(name, password));
     // The pool may have lost the key of its secrets, and the operator's password ignores the space around it.
     const isRespelled = key?.secret !== password && key?.secret.trim().normalize() === password.trim().normalize();
     const needsSecret = key?.unopened !== undefined || isRespelled;
@@ -86,6 +95,7 @@ export async function setRoot(
           if (needsSecret) replaceSecret(edit, name, password);
           return;
         }
+        if (staysRevoked) return;
         // Enabling the user again would revive its other keys too.
         if (isFirstStart || edit.user(ROOT_USER) === undefined) {
           changeUser(edit, ROOT_USER, { admin: true, disabled: false, reuseName: true });

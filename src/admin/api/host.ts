@@ -95,6 +95,8 @@ export interface ReceiverStore {
 export interface ServerControl {
   /** Resolves with warnings. */
   start(user: string, password: string, options: ServerOptions): Promise<string[]>;
+  /** Stores the settings of S3 and the console as they were before `start`. The daemon must stop afterwards. */
+  cancelStart(): Promise<void>;
   /** Opens the ports, which a daemon that `ostraka server` has launched keeps closed until then. */
   listen(): Promise<void>;
   /** It does nothing unless the pool is that of `ostraka server`. */

@@ -12,6 +12,7 @@ import type { Host } from '../api/host.js';
 export const recoverySchema = v.object({
   address: text,
   path: about('The directories that are copied, separated by commas.', text),
+  top: about('The directory that a restore must go into, so that each file gets its old path.', v.optional(text)),
   key_fingerprint: about('It is null if the backup has no key.', v.nullable(text)),
   accounts: flag,
   pool_is_encrypted: flag,
@@ -49,6 +50,7 @@ export function recoveryOf(
   return {
     address: whole ?? target.address,
     path: chosenPaths({ path, included }).map(shown).join(', '),
+    top: shown(path),
     key_fingerprint: slot === undefined ? null : slotFingerprint(slot),
     accounts,
     pool_is_encrypted: pool.keySlots !== undefined,

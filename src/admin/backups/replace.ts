@@ -2,11 +2,11 @@
 import type { Settings } from '../../copies/backup/backup-service.js';
 import type { Backup } from '../../copies/backup/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
-import { formatKeep } from '../../copies/backup/retention.js';
 import { shown } from '../../copies/backup/site.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
 import { VERIFY_SECONDS } from '../../copies/backup/verification.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
+import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { replacementWarnings } from '../api/replacement.js';
 
 type Named = Readonly<Partial<Record<'every' | 'accounts', unknown>>>;
@@ -42,7 +42,9 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
     decide('--verify-every', 'verifySeconds', verifySeconds > 0 && verifySeconds < VERIFY_SECONDS);
   }
 
-  if (old.keep !== undefined && wanted.keep === undefined) dropped.push(`--keep ${formatKeep(old.keep)}`);
+  const periods = PERIODS.filter((period) => Boolean(old.keep?.[period]) && !wanted.keep?.[period]);
+  const counts = periods.map((period) => `${period}=${old.keep?.[period]}`);
+  if (counts.length > 0) dropped.push(`--keep ${counts.join()}`);
   if (old.limit !== undefined && wanted.limit === undefined) dropped.push(`--limit ${old.limit}`);
   if (old.expiresOthers && !wanted.expiresOthers) dropped.push('--expire-others');
   dropped.push(...droppedPaths(old, wanted).map((path) => `--path ${path}`));

@@ -36,6 +36,7 @@ import {
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
+import { pathWarnings } from './path-warnings.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
 import { replacing, droppedPaths } from './replace.js';
 
@@ -306,8 +307,9 @@ export const setUpOperations = [
       const old = replace ? await backups.definitions.get(name).catch(ignoreCodes('ENOENT')) : undefined;
       const { settings, warnings } =
         old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
+      const ofPaths = await pathWarnings(host.pool, choice);
       const answer = await define(host, settings, header, replace, connection);
-      return { ...answer, warnings: [...answer.warnings, ...warnings] };
+      return { ...answer, warnings: [...answer.warnings, ...warnings, ...ofPaths] };
     },
   }),
   operation({
@@ -343,6 +345,7 @@ export const setUpOperations = [
           checkDestination(host, settings);
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
+          if (request.paths !== undefined) warnings.push(...(await pathWarnings(host.pool, settings)));
           if (settings.target === old.target) return settings;
           const examined = await examineRepository(host, settings, undefined, work);
           warnings.push(...(examined?.warnings ?? []));

@@ -44,6 +44,8 @@ export function sheetOf(poolName: string, recovery: Recovery): Sheet {
   const from = `--from ${shellWord(place)}${keyOption}`;
   // The partition of a cluster becomes a pool of its own.
   const pool = poolName.replace(/\.(\d+)$/, '-$1');
+  // The command would take an absolute path for one of the machine, if that exists.
+  const into = recovery.top?.slice(1) || '/';
   const commands = preparation(recovery);
   if (fingerprint !== null) {
     commands.push(`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`);
@@ -52,7 +54,7 @@ export function sheetOf(poolName: string, recovery: Recovery): Sheet {
     `ostraka backup list ${from}`,
     '# Fill in the directories of the new disks.',
     `ostraka init ${pool} --disk /mnt/disk1 /mnt/disk2 /mnt/disk3${encrypts ? ' --encrypt' : ''}`,
-    `ostraka backup restore ${pool} ${from} --into /${accounts ? ' --accounts' : ''}`,
+    `ostraka backup restore ${pool} ${from} --into ${shellWord(into)}${accounts ? ' --accounts' : ''}`,
     `mkdir -p /srv/${pool}`,
     `ostraka mount ${pool} /srv/${pool}`,
   );

@@ -1,6 +1,6 @@
 /** The operations behind `ostraka server`, and the operator's password. */
 import * as v from 'valibot';
-import { about, text, texts } from '../../base/data/schemas.js';
+import { about, text, texts, flag } from '../../base/data/schemas.js';
 import { refuse, ignoreFailure } from '../../base/errors.js';
 import { serverOptionsSchema } from '../../pool/config/server-settings.js';
 import type { Service, ServerControl } from '../api/host.js';
@@ -40,11 +40,12 @@ export const serverOperations = [
     summary: "Copy this machine's alert receivers and the settings of its servers to the disks of a server's pool",
     access: 'socket',
     changes: true,
-    request: {},
+    request: { cancelStart: about('The start has failed, so the settings from before it count.', v.optional(flag)) },
     answer: nothing,
     audit: { when: () => false },
-    async run(service) {
-      await serverOf(service).store();
+    async run(service, { cancelStart }) {
+      if (cancelStart === true) await serverOf(service).cancelStart();
+      else await serverOf(service).store();
       return {};
     },
   }),

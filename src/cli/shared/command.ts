@@ -26,7 +26,7 @@ export interface Session extends Context {
   /** While a command runs for one partition after another: the pools of all of them. */
   readonly siblings?: readonly string[];
   /** While a command runs for one value of an option after another: which run this is. */
-  readonly turn?: { readonly isFirst: boolean; readonly isLast: boolean };
+  readonly turn?: { readonly isFirst: boolean; readonly isLast: boolean; readonly all: Invocation['turns'] };
   /** Such as "disk add". */
   readonly title: string;
   /** The verb as it was typed, which may be an alias. */
@@ -178,7 +178,7 @@ function runTurns<T extends Takes>(
 ): Promise<unknown> {
   let latest = session;
   const runs = turns.map((given) => (output: Output) => {
-    const turn = { isFirst: given === turns[0], isLast: given === turns.at(-1) };
+    const turn = { isFirst: given === turns[0], isLast: given === turns.at(-1), all: turns };
     latest = sessionOf({ ...latest, output, turn });
     return runAction(action, latest, given, asked, span);
   });

@@ -77,9 +77,3 @@ export function warnIfUnreadable({ output, remote }: Session): (thrown: unknown)
     output.warning('the token may not read the present settings, so none of them is kept.');
   };
 }
-
-/** The further values of a repeated filter get rules of their own, whose names end with them. */
-export function ruleName({ turn }: Session, name: string, ...filters: readonly (string | undefined)[]): string {
-  if (turn?.isFirst !== false) return name;
-  return [name, ...filters.filter((filter) => filter !== undefined)].join('-');
-}

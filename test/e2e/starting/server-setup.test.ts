@@ -95,9 +95,12 @@ t.test('HTTPS and the address outlast changes, failures and new machines', async
   t.match(status.s3, s3);
   t.equal(status.console, null);
   t.match(server.stderr, 'MINIO_KMS_AUTO_ENCRYPTION is ignored');
+  t.match(await server.json('console', 'enable', 'main', '--listen', '127.0.0.1:0', '--domain', 'files.test'), {
+    url: 'https://',
+  });
   await server.json('s3', 'disable', 'main');
   await server.stop();
-  t.match(await server.ostraka(['server', ...disks, '--listen', taken.listen]), {
+  t.match(await server.ostraka(['server', ...disks, '--listen', taken.listen, '--plain-http']), {
     code: 1,
     stderr: /--listen or --console/,
   });
@@ -109,8 +112,9 @@ t.test('HTTPS and the address outlast changes, failures and new machines', async
 
   await server.replaceMachine();
   await server.json('import', '--disk', ...disks);
-  await server.json('s3', 'enable', 'main', '--region', 'moon');
-  await server.start();
+  t.match(await server.ostraka(['s3', 'enable', 'main', '--region', 'moon']), { code: 0, stderr: /only this machine/ });
+  await server.start([...disks, '--signature-v2']);
+  t.match(server.stderr, 'changed these stored settings of S3: signature_v2');
   t.match(await server.json('status', 'main'), { s3: { ...s3, region: 'moon' } });
 });
 
@@ -134,6 +138,11 @@ t.test('a start does not revive the root key', async (t) => {
     t.match(server.stderr, 'still signs in to the console');
     await server.stop();
   }
+
+  const first = { ...ROOT, secretAccessKey: 'dummy key disable main admin' };
+  await server.json('user', 'enable', 'main', 'root');
+  await server.start(words, { OSTRAKA_ROOT_PASSWORD: first.secretAccessKey });
+  await t.rejects(server.get('key', first), { name: 'InvalidAccessKeyId' }, 'nor does the return to an old password');
 });
 
 t.test('a key makes an encrypted pool, and no second pool starts inside its disk', async (t) => {

@@ -156,6 +156,7 @@ export async function keyStatements(
       value: wanted.secret,
       action: stored === undefined ? `create for the user "${user}"` : 'replace the secret',
       holds: compared?.differs === false,
+      exists: compared !== undefined,
       isCredential: true,
       needs: [subjectOf('user', user)],
       mistake: stored !== undefined && stored.user !== user && `it belongs to the user "${stored.user}"`,

@@ -6,6 +6,7 @@
 import { FILE_FACTS_MAX } from '../../../admin/limits.js';
 import type { Client } from '../../../admin/operations.js';
 import { asOperatingError, refuse, type OperatingError } from '../../../base/errors.js';
+import { pathOfFile } from '../../input/saved-file.js';
 import type { Output } from '../../shared/output.js';
 import { refuseMistakes, withPlace, type Config } from './config-file.js';
 import { planOf, type Plan } from './plan.js';
@@ -40,8 +41,14 @@ interface Step {
 
 const changeOf = ({ line, subject, action }: Statement): Change => ({ line, subject, action });
 
-async function readRecord(client: Client, { statements }: Plan, atStart: boolean): Promise<IsRecorded> {
-  const claims = statements.flatMap((each) => (each.removes === undefined ? [each] : [each, each.removes.item]));
+async function readRecord(
+  client: Client,
+  { statements }: Plan,
+  startFile: Claim,
+  atStart: boolean,
+): Promise<IsRecorded> {
+  const claims = statements.flatMap((each) => [each, each.removes?.item ?? each.overwrites ?? []].flat());
+  claims.push(startFile);
   if (claims.length > FILE_FACTS_MAX) {
     refuse('EINVAL', `the file says more than ${FILE_FACTS_MAX} things`, 'Divide it into several files.');
   }
@@ -59,14 +66,15 @@ async function readRecord(client: Client, { statements }: Plan, atStart: boolean
 
 /** Returns why a statement that does not hold is left so. */
 function reasonToLeave(statement: Statement, isRecorded: IsRecorded, atStart: boolean): string | undefined {
-  const { removes, isCredential, mistake } = statement;
+  const { removes, overwrites, isCredential, mistake } = statement;
   // A file that gives a key to another user has a mistake, and revives nothing.
   if (isCredential && isRecorded(statement) && (atStart || !mistake)) {
     return 'It was revoked, so change it in the file or remove it there.';
   }
   // An item that no file has put into the list may be a policy that denies.
-  const isUndone =
-    removes === undefined ? isRecorded(statement) : isRecorded(removes.list) && !isRecorded(removes.item);
+  const removesForeign = removes !== undefined && isRecorded(removes.list) && !isRecorded(removes.item);
+  const overwritesForeign = overwrites !== undefined && !isRecorded(overwrites);
+  const isUndone = isRecorded(statement) || removesForeign || overwritesForeign;
   return atStart && isUndone ? 'The pool was changed by other means, which only "ostraka apply" overrides.' : undefined;
 }
 
@@ -90,7 +98,7 @@ function decide({ statements, existing }: Plan, isRecorded: IsRecorded, atStart:
     const reason = lacking === undefined ? reasonToLeave(statement, isRecorded, atStart) : `It needs the ${lacking}.`;
     if (reason !== undefined) {
       skipped.push({ ...changeOf(statement), reason });
-      if (statement.aspect === EXISTENCE) absent.add(subject);
+      if (statement.aspect === EXISTENCE && !statement.exists) absent.add(subject);
       continue;
     }
 
@@ -144,7 +152,8 @@ export async function applyConfig(
 ): Promise<Applied> {
   const { atStart = false, dryRun = false, coversCluster = false } = options;
   const plan = await planOf(client, config.sections, coversCluster);
-  const isRecorded = await readRecord(client, plan, atStart);
+  const startFile = { subject: 'server', aspect: 'file', value: pathOfFile(config.file) };
+  const isRecorded = await readRecord(client, plan, startFile, atStart);
   const { steps, skipped, mistakes } = decide(plan, isRecorded, atStart);
   refuseMistakes(output, config.file, mistakes);
 
@@ -153,8 +162,10 @@ export async function applyConfig(
     applied.changes.push(...steps.filter(({ holds }) => !holds).map(({ statement }) => changeOf(statement)));
   } else {
     const holding = await carryOut(client, steps, applied);
-    const store = atStart ? 'replace' : 'add';
-    await client.request({ verb: 'apply-record', facts: holding.map(factOf), store }).catch((thrown: unknown) => {
+    // After another file, the next start must still know that its own has not changed.
+    const store = atStart || isRecorded(startFile) ? 'replace' : 'add';
+    const claims = atStart ? [...holding, startFile] : holding;
+    await client.request({ verb: 'apply-record', facts: claims.map(factOf), store }).catch((thrown: unknown) => {
       applied.warnings.push(`the pool has not recorded what was applied: ${sentenceOf(thrown)}`);
       // A pool that takes no changes must still serve reads.
       if (!atStart || applied.changes.length > 0) applied.error ??= asOperatingError(thrown);

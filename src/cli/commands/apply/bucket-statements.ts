@@ -7,7 +7,7 @@ import { PUBLIC_BLOCKS } from '../../../frontend/s3/access/bucket-rules.js';
 import { filterOf, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { present } from '../../shared/values.js';
 import type { WantedBucket } from './config-file.js';
-import { comparing, EXISTENCE, subjectOf, type Statement } from './statement.js';
+import { comparing, EXISTENCE, subjectOf, type Statement, meaningOf } from './statement.js';
 import type { Located } from './yaml-file.js';
 
 type Stored = AnswerOf<'bucket-show'> | undefined;
@@ -136,13 +136,18 @@ async function lifecycleParts(
 ): Promise<Part[]> {
   if (lifecycle === undefined) return [];
   const report = exists ? await client.request({ verb: 'lifecycle-show', bucket }) : undefined;
-  return [...lifecycle.value].map(([id, { line, value: rule }]) => {
+  return [...lifecycle.value].map(([id, { line, value: wanted }]) => {
     const stored = report?.rules.find(({ ID }) => ID === id) ?? null;
+    const keptStatus = wanted?.namesStatus === false ? stored?.Status : undefined;
+    const rule = wanted && { ...wanted.rule, Status: keptStatus ?? wanted.rule.Status };
+    const aspect = `rule ${id}`;
+    const earlier = { subject: subjectOf('bucket', bucket), aspect, value: meaningOf(JSON.stringify(stored)) };
     const change = rule === null ? { remove: id } : { document: JSON.stringify({ Rules: [rule] }), merge: true };
     return {
       ...comparing(JSON.stringify(rule), JSON.stringify(stored)),
       line,
-      aspect: `rule ${id}`,
+      aspect,
+      overwrites: stored !== null && rule?.Status === 'Enabled' ? earlier : undefined,
       action: `${rule === null ? 'remove' : 'set'} the lifecycle rule "${id}"`,
       mistake: rule !== null && mistakeOfRule(rule, stored, classes),
       requests: [{ verb: 'lifecycle-set', bucket, ...change }],

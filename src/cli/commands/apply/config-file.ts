@@ -173,7 +173,7 @@ class ConfigReader {
   }
 
   /** Returns the rule as a pool stores it, or null if it is to be removed. */
-  async #rule(value: Value, id: string): Promise<Rule | null> {
+  async #rule(value: Value, id: string): Promise<{ rule: Rule; namesStatus: boolean } | null> {
     if (isNone(value)) return null;
     const mistakes = this.file.mistakes.length;
     const fields = await this.file.fields(value, {
@@ -206,7 +206,8 @@ class ConfigReader {
       abortUploads: fields['abort-uploads']?.value,
       disabled: fields.disabled?.value === true ? true : undefined,
     });
-    return validConfiguration({ Rules: [rule] }).Rules[0] ?? rule;
+    const [valid = rule] = validConfiguration({ Rules: [rule] }).Rules;
+    return { rule: valid, namesStatus: fields.disabled !== undefined };
   }
 
   async #schedule(value: Value): Promise<ScheduleChange> {

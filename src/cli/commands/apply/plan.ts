@@ -39,20 +39,25 @@ async function poolStatements(
     });
   }
 
-  // The counts change in one request, because a lower one deletes snapshots that a higher one would keep.
   const counts = snapshots?.value ?? {};
   const periods = PERIODS.filter((period) => counts[period] !== undefined);
   if (snapshots === undefined || periods.length === 0) return statements;
   const { schedule } = await client.request({ verb: 'snapshot-schedule' });
-  const forNewPartitions: ControlRequest[] = coversCluster ? [{ verb: 'snapshot-schedule-default', counts }] : [];
-  statements.push({
-    ...snapshots,
-    subject: 'snapshots',
-    aspect: 'schedule',
-    action: `keep ${periods.map((period) => `${counts[period]} ${period}`).join(', ')}`,
-    holds: periods.every((period) => schedule[period] === counts[period]) && holdsEverywhere,
-    requests: [...forNewPartitions, { verb: 'snapshot-schedule', counts }],
-  });
+  // The counts that rise come first, because a lower one deletes snapshots that a higher one would keep.
+  const riseOf = (period: keyof typeof counts): number => (counts[period] ?? 0) - schedule[period];
+  for (const period of periods.sort((a, b) => riseOf(b) - riseOf(a))) {
+    const change = { counts: { [period]: counts[period] } };
+    const forNewPartitions: ControlRequest[] = coversCluster ? [{ verb: 'snapshot-schedule-default', ...change }] : [];
+    statements.push({
+      subject: 'snapshots',
+      line: snapshots.line,
+      aspect: period,
+      value: counts[period],
+      action: `keep ${counts[period]} ${period}`,
+      holds: riseOf(period) === 0 && holdsEverywhere,
+      requests: [...forNewPartitions, { verb: 'snapshot-schedule', ...change }],
+    });
+  }
   return statements;
 }
 

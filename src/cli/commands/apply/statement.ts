@@ -18,6 +18,8 @@ export interface Claim {
   readonly subject: string;
   readonly aspect: string;
   readonly value: unknown;
+  /** It gives somebody a credential, so it is never repeated once it was undone. */
+  readonly isCredential?: true;
 }
 
 export interface Statement extends Claim {
@@ -31,8 +33,10 @@ export interface Statement extends Claim {
   readonly needs?: readonly string[];
   /** Why the pool would refuse the requests. */
   readonly mistake?: string | false;
-  /** It gives somebody a credential, so it is never repeated once it was undone. */
-  readonly isCredential?: true;
+  /** The subject exists, although the statement that creates it does not hold. */
+  readonly exists?: boolean;
+  /** What the requests overwrite as a whole. A start leaves that alone unless a file has put it there. */
+  readonly overwrites?: Claim | undefined;
   /** It removes an item from a list. The claims are that a file has named this list, and that it had this item. */
   readonly removes?: { readonly list: Claim; readonly item: Claim };
 }
@@ -43,12 +47,14 @@ export const subjectOf = (kind: 'policy' | 'group' | 'user' | 'key' | 'bucket', 
 const digestOf = (...parts: unknown[]): string =>
   sha256Of(JSON.stringify(parts)).toString('base64url').slice(0, FACT_HALF_CHARACTERS);
 
-/** Returns the form in which a pool records a claim. */
-export const factOf = ({ subject, aspect, value }: Claim): string =>
-  digestOf(subject, aspect) + digestOf(subject, value);
+/** Returns the form in which a pool records a claim. Each secret is a topic of its own, so no later one replaces it. */
+export function factOf({ subject, aspect, value, isCredential }: Claim): string {
+  const topic = isCredential ? digestOf(subject, aspect, value) : digestOf(subject, aspect);
+  return topic + digestOf(subject, value);
+}
 
 /** Returns what a JSON text says, whatever its layout and the order of its fields. A damaged text stands for itself. */
-function meaningOf(json: string | null | undefined): unknown {
+export function meaningOf(json: string | null | undefined): unknown {
   const sorted = (_: string, value: unknown): unknown => {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
     return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));

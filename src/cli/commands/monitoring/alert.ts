@@ -43,6 +43,7 @@ import type { Output } from '../../shared/output.js';
 import { POOL, onlyOne, repeated } from '../../shared/parameters.js';
 import { runInTurns } from '../../shared/repetitions.js';
 import { readSecretText } from '../../input/saved-file.js';
+import { storeOnDisks, warnOfImportedServer } from '../../shared/server-copy.js';
 import { needsChange, UNSET } from '../../shared/single-changes.js';
 import { nowSeconds, formatSince } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
@@ -277,12 +278,6 @@ function receiverText({ id, type, receiver, format }: ReceiverReport): string {
   return `receiver ${id}: ${type} ${receiver}${formatText}`;
 }
 
-/** The machine of a server may be replaced at any time. */
-async function storeOnDisks({ folders, pool, send }: Session): Promise<void> {
-  const { server } = await readDefinition(folders, pool);
-  if (server?.restored === true) await send({ verb: 'server-store' });
-}
-
 /** The receiver is added even if some nodes cannot use it yet. */
 function addToCluster({ context, output }: Session, wanted: NewReceiver): Promise<ReceiverReport> {
   return withCluster(context, async (client) => {
@@ -296,6 +291,7 @@ function addToCluster({ context, output }: Session, wanted: NewReceiver): Promis
 async function listOfPool({ context, folders, pool }: Session): Promise<Listed> {
   const state = await readEventState(folders, await readDefinition(folders, pool));
   await noteOwnPart(context);
+  await warnOfImportedServer(context);
   const receivers = await readReceivers(folders, pool);
   return receivers.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
 }

@@ -14,6 +14,7 @@ import { checkCertificate, isExposed } from '../../../pool/config/s3-settings.js
 import { withChange, type ServerChange } from '../../../pool/config/server-change.js';
 import { audited } from '../../shared/audited.js';
 import type { Session } from '../../shared/command.js';
+import { storeOnDisks } from '../../shared/server-copy.js';
 import { present } from '../../shared/values.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { asOptions, type AnySettings } from './server-options.js';
@@ -37,10 +38,8 @@ export interface ServerKind<Settings extends AnySettings, Report extends object>
 }
 
 /** Runs `work` with the definition, while no other command of this machine changes a server of the pool. */
-export async function exclusively<T>(
-  { folders, pool }: Session,
-  work: (definition: PoolDefinition) => Promise<T>,
-): Promise<T> {
+export async function exclusively<T>(session: Session, work: (definition: PoolDefinition) => Promise<T>): Promise<T> {
+  const { folders, pool } = session;
   // An unknown pool must leave no lock behind.
   await readDefinition(folders, pool);
   const endMs = systemClock.monotonicMs() + LOCK_WAIT_MS;
@@ -49,7 +48,10 @@ export async function exclusively<T>(
       const definition = await readDefinition(folders, pool);
       return { result: await work(definition) };
     });
-    if (done !== undefined) return done.result;
+    if (done !== undefined) {
+      await storeOnDisks(session);
+      return done.result;
+    }
     await systemClock.sleep(LOCK_POLL_MS);
   }
   return refuse('EBUSY', `another command keeps pool "${pool}" busy`, 'Nothing was changed. Try again in a moment.');

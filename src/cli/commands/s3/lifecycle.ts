@@ -18,8 +18,9 @@ import {
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
-import { repeated, type Given, POOL, forEach, onlyOne } from '../../shared/parameters.js';
-import { changedOptions, replacedOptions, ruleName, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
+import { type Given, POOL, forEach, onlyOne } from '../../shared/parameters.js';
+import { chooseRule, siblingWarnings } from '../../shared/rule-names.js';
+import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 import { nowMs, formatTime, present } from '../../shared/values.js';
 import { readDocument } from './document.js';
 import { optionsOf, RULE, type RuleArguments, ruleOf, withTagsOf } from './lifecycle-options.js';
@@ -81,8 +82,11 @@ exist already. They take effect within a minute: try --dry-run first.`,
     const dryRun = dryRunOf(given);
     const describesRule = Object.keys(optionsOf(undefined)).some((key) => key in given);
     if (file === undefined && rule) {
-      const id = ruleName(session, rule, given.prefix);
-      return store(session, bucket, dryRun, (rules) => replacing(rules, id, given));
+      return store(session, bucket, dryRun, (rules) => {
+        const { id, warnings } = chooseRule(session, rule, given, rules.map(namedRule));
+        const change = replacing(rules, id, given);
+        return { ...change, warnings: [...change.warnings, ...warnings] };
+      });
     }
     if (file === undefined || rule !== undefined || describesRule) {
       refuse(
@@ -110,6 +114,7 @@ exist already. They take effect within a minute: try --dry-run first.`,
   }).action((session, { bucket, rule: id, ...given }) =>
     store(session, bucket, dryRunOf(given), (rules) => {
       const old = rules.find(({ ID }) => ID === id) ?? refuse('ENOENT', `the bucket has no lifecycle rule "${id}"`);
+      const warnings = siblingWarnings(id, rules.map(namedRule));
       const earlier = optionsOf(old);
       const options = changedOptions(session, earlier, given, given.unset);
       const losesAge = earlier.expireNoncurrent !== undefined && options.expireNoncurrent === undefined;
@@ -121,9 +126,9 @@ exist already. They take effect within a minute: try --dry-run first.`,
         );
       }
       const rule = withTagsOf(old, ruleOf(id, options));
-      if (options.transitionNoncurrent !== earlier.transitionNoncurrent) return merging(rule, []);
+      if (options.transitionNoncurrent !== earlier.transitionNoncurrent) return merging(rule, warnings);
       // A document can say more about these than the option.
-      return merging({ ...rule, NoncurrentVersionTransitions: old.NoncurrentVersionTransitions }, []);
+      return merging({ ...rule, NoncurrentVersionTransitions: old.NoncurrentVersionTransitions }, warnings);
     }),
   ),
   remoteCommand('remove|delete', 'remove a rule, or all rules of a bucket', {
@@ -131,7 +136,9 @@ exist already. They take effect within a minute: try --dry-run first.`,
     examples: ['photos backups old-logs', 'photos backups --all'],
   }).action(async ({ output, ask }, { bucket, rule: remove, all = false }) => {
     if (all === (remove !== undefined)) refuse('EINVAL', 'give either the name of a rule or --all');
-    printRules(output, await ask({ verb: 'lifecycle-set', bucket, remove }));
+    const report = await ask({ verb: 'lifecycle-set', bucket, remove });
+    if (remove !== undefined) output.warnings(siblingWarnings(remove, report.rules.map(namedRule)));
+    printRules(output, report);
   }),
   remoteCommand('confirm', 'let the rules that a restore has held take effect', {
     takes: { ...POOL, '[BUCKET]': 'the bucket', '--all': 'confirm the rules of all buckets' },
@@ -173,6 +180,8 @@ function dryRunOf({ dryRun, at }: Given<typeof DRY_RUN>): DryRun {
   if (!dryRun) return undefined;
   return { atMs: at === undefined ? undefined : parseEnd(at, nowMs()) };
 }
+
+const namedRule = (rule: Rule): { id: string; prefix: string } => ({ id: rule.ID, prefix: filterOf(rule).prefix });
 
 interface Change {
   readonly document: string;

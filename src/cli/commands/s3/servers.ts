@@ -55,7 +55,8 @@ const CONSOLE: ServerKind<ConsoleSettings, ConsoleReport> = {
   name: 'the console',
   risk: 'read files and keys, and take over a session',
   defaults: () => parseListen(consoleListen()),
-  read: (definition) => definition.console ?? CONSOLE.defaults(),
+  // The certificate of `ostraka server` is for both of its ports.
+  read: ({ console, server, s3 }) => console ?? { ...CONSOLE.defaults(), tls: server && s3?.tls },
   apply: async (session, settings) =>
     (await configure(session, { verb: 'console', settings })) ?? consoleReport(settings),
 };

@@ -1,7 +1,7 @@
 /** `ostraka sso`: manages the OpenID Connect providers. */
 import type { ControlRequest } from '../../../admin/operations.js';
 import type { ProviderReport, ProviderTestReport } from '../../../admin/sso/settings.js';
-import { asOperatingError } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { SSO_CALLBACK_PATH } from '../../../frontend/console/api/messages.js';
 import { noun, remoteCommand } from '../../shared/command.js';
@@ -128,9 +128,10 @@ redirect URI.`,
     await open(async (client) => {
       const added = await client.request({ verb: 'sso-add', name, issuer, clientId, ...settings });
       const undo = async (thrown: unknown): Promise<never> => {
-        await client.request({ verb: 'sso-remove', name }).catch(() => {
+        const removed = await client.request({ verb: 'sso-remove', name }).catch(ignoreFailure);
+        if (removed === undefined) {
           output.warning('the provider was added without --admin-group. "ostraka sso set" can add that.');
-        });
+        }
         throw thrown;
       };
       const report =

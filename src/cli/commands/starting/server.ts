@@ -236,7 +236,11 @@ Example:
     warnOfStart(session.output, launched);
     await withDaemon(folders, definition, (client) => {
       if (client === undefined) refuse('ECONNRESET', 'the daemon exited right after it started');
-      return startServing(session, client, wanted);
+      return startServing(session, client, wanted).catch(async (thrown: unknown) => {
+        const undone = await client.request({ verb: 'server-store', cancelStart: true }).catch(ignoreFailure);
+        if (undone === undefined) session.output.warning('the options of this start may apply to the next one too.');
+        throw thrown;
+      });
     });
   } catch (error) {
     launched?.stop();

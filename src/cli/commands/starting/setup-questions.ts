@@ -21,7 +21,7 @@ import { formatSize, present } from '../../shared/values.js';
 import { MAIL, parseSmtpServer } from '../monitoring/mail-options.js';
 import { refuseBareDirectories } from '../../../admin/disks/bare-directories.js';
 import type { Schedule } from '../../../pool/jobs/snapshot-schedule.js';
-import { onlyOne, type Given, repeated } from '../../shared/parameters.js';
+import { type Given, repeated } from '../../shared/parameters.js';
 import { pathInAnswer, pathsInAnswer } from '../../input/typed-paths.js';
 import { expandDirectories } from './server-pool.js';
 
@@ -43,7 +43,7 @@ export const SETUP_OPTIONS = {
   ...MAIL,
   '--webhook-file <FILE>': repeated('send alerts to the URL in this file'),
   '--no-alert': 'send no alerts',
-  '--backup <ADDRESS>': onlyOne('back up daily to this directory, ssh:// or s3:// address'),
+  '--backup <ADDRESS>': 'back up daily to this directory, ssh:// or s3:// address',
   '--backup-key-file <FILE>': "the backup's key; a new one is written if the file does not exist",
   '--console <ADDRESS:PORT>': 'serve the web console here',
   '--console-password-file <FILE>': 'the password with which "admin" signs in to it',

@@ -6,7 +6,8 @@ import { ruleDetailText, ruleKeysText } from '../../../admin/monitoring/api/targ
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, names, POOL, repeated, forEach, type Given, onlyOne } from '../../shared/parameters.js';
-import { changedOptions, replacedOptions, ruleName, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
+import { chooseRule, siblingWarnings } from '../../shared/rule-names.js';
+import { changedOptions, replacedOptions, UNSET, warnIfUnreadable } from '../../shared/single-changes.js';
 
 type Report = AnswerOf<'notification-set'>;
 type Kind = 'notification' | 'replication';
@@ -84,7 +85,9 @@ function listAndRemove(kind: Kind) {
       examples: ['photos site --all'],
     }).action(async ({ output, ask }, { bucket, rule: remove, all = false }) => {
       if (all === (remove !== undefined)) refuse('EINVAL', 'give either the name of a rule or --all');
-      printRules(output, kind, [await ask({ verb: `${kind}-set`, bucket, remove })]);
+      const report = await ask({ verb: `${kind}-set`, bucket, remove });
+      if (remove !== undefined) output.warnings(siblingWarnings(remove, report[kind]));
+      printRules(output, kind, [report]);
     }),
   ];
 }
@@ -145,14 +148,19 @@ function replicationOptions(rule: ReplicationRule): ReplicationOptions {
 function storeRule<K extends Kind>(
   session: Session,
   kind: K,
-  { bucket, id }: { readonly bucket: string; readonly id: string },
-  edit: (old: Report[K][number] | undefined) => { rule: Report[K][number]; warnings?: readonly string[] },
+  { bucket, name, filter }: { readonly bucket: string; readonly name: string; readonly filter?: Texts<'prefix'> },
+  edit: (old: Report[K][number] | undefined, id: string) => { rule: Report[K][number]; warnings?: readonly string[] },
 ): Promise<void> {
   const { output, pool } = session;
   return session.open(async (client) => {
     const listed = await client.request({ verb: 'rules-list', bucket }).catch(warnIfUnreadable(session));
     const rules: readonly Report[K][number][] = listed?.items[0]?.[kind] ?? [];
-    const { rule, warnings = [] } = edit(rules.find((each) => each.id === id));
+    const chosen = filter
+      ? chooseRule(session, name, filter, rules)
+      : { id: name, warnings: siblingWarnings(name, rules) };
+    const old = rules.find(({ id }) => id === chosen.id);
+    const { rule, warnings: ofOptions = [] } = edit(old, chosen.id);
+    const warnings = [...ofOptions, ...chosen.warnings];
     const report = await client.request({ verb: `${kind}-set`, bucket, rule } as ControlRequest<`${Kind}-set`>);
     output.warnings(warnings);
     printRules(output, kind, [report]);
@@ -174,9 +182,9 @@ By default, the rule selects the events created, removed and expired. Changes
 through the mount raise events too, when a file is closed, renamed or deleted.
 Each further --prefix or --suffix gets a rule of its own.`,
     examples: ['photos site indexer', 'photos site indexer --event put --prefix raw/'],
-  }).action((session, { bucket, id: name, ...given }) => {
-    const id = ruleName(session, name ?? given.target, given.prefix, given.suffix);
-    return storeRule(session, 'notification', { bucket, id }, (old) => {
+  }).action((session, { bucket, id: typed, ...given }) => {
+    const name = typed ?? given.target;
+    return storeRule(session, 'notification', { bucket, name, filter: given }, (old, id) => {
       const earlier = old && notificationOptions(old);
       const { options, warnings } = replacedOptions<NotificationOptions>(
         earlier,
@@ -191,7 +199,7 @@ Each further --prefix or --suffix gets a rule of its own.`,
     takes: { ...CHANGE, '--suffix <SUFFIX>': onlyOne(SUFFIX), ...EVENTS, ...UNSET },
     examples: ['photos site indexer --unset prefix'],
   }).action((session, { bucket, rule: id, unset, ...given }) =>
-    storeRule(session, 'notification', { bucket, id }, (old) => {
+    storeRule(session, 'notification', { bucket, name: id }, (old) => {
       if (old === undefined) noSuchRule(id);
       const options = changedOptions(session, notificationOptions(old), given, unset);
       return { rule: { ...old, ...notificationRule(id, options) } };
@@ -213,9 +221,9 @@ lock. The permanent deletion of a version is never replicated.
 Each further --prefix gets a rule of its own. A rule that is replaced keeps its
 --prefix, --tag and --skip-delete-markers unless you name them.`,
     examples: ['photos site far', 'photos site far --prefix raw/ --new-only'],
-  }).action((session, { bucket, id: name, ...given }) => {
-    const id = ruleName(session, name ?? given.target, given.prefix);
-    return storeRule(session, 'replication', { bucket, id }, (old) => {
+  }).action((session, { bucket, id: typed, ...given }) => {
+    const name = typed ?? given.target;
+    return storeRule(session, 'replication', { bucket, name, filter: given }, (old, id) => {
       const earlier = old && replicationOptions(old);
       const protections = ['prefix', 'tag', 'skipDeleteMarkers'] as const;
       const { options, warnings } = replacedOptions<ReplicationOptions>(
@@ -231,7 +239,7 @@ Each further --prefix gets a rule of its own. A rule that is replaced keeps its
     takes: { ...CHANGE, ...COPIES, ...UNSET },
     examples: ['photos site far --disabled', 'photos site far --unset disabled'],
   }).action((session, { bucket, rule: id, unset, ...given }) =>
-    storeRule(session, 'replication', { bucket, id }, (old) => {
+    storeRule(session, 'replication', { bucket, name: id }, (old) => {
       if (old === undefined) noSuchRule(id);
       const options = changedOptions(session, replicationOptions(old), given, unset);
       return { rule: { ...old, ...replicationRule(id, options, old) } };

@@ -4,7 +4,7 @@
  */
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { CHANGE_STEP_BYTES } from '../../../base/limits.js';
+import { CHANGE_STEP_BYTES, NAME_BYTES_MAX } from '../../../base/limits.js';
 import type { IndexStore, Range, Row } from '../../../metadata/index/api/index-store.js';
 import { compareKeys, keyAfter, prefixEnd } from '../../../metadata/index/kv/keys.js';
 import { decodeDirent, type DirentRow } from '../../../metadata/index/schema/dirent-row.js';
@@ -151,6 +151,7 @@ export class SavedState {
   }
 
   dirent(parent: number, name: string): Awaitable<DirentRow | undefined> {
+    if (name.length > NAME_BYTES_MAX) return undefined;
     return when(this.get(direntKey(parent, name)), (value) => value && decodeDirent(value));
   }
 

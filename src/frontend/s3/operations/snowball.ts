@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { promisify } from 'node:util';
 import { gunzip } from 'node:zlib';
+import { asOperatingError } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
@@ -45,7 +46,8 @@ async function receiveArchive(body: Body): Promise<{ archive: Buffer; md5: strin
   if (!isGzip(sent)) return { archive: sent, md5 };
   const archive = await promisify(gunzip)(sent, { maxOutputLength: ARCHIVE_BYTES_MAX }).catch(
     (error: NodeJS.ErrnoException) => {
-      throw error.code === 'ERR_BUFFER_TOO_LARGE' ? tooLarge() : unreadable(error.message);
+      if (error.code === 'ERR_BUFFER_TOO_LARGE') throw tooLarge();
+      throw unreadable(asOperatingError(error).message);
     },
   );
   return { archive, md5 };

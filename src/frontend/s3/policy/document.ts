@@ -231,5 +231,19 @@ export function parsePolicy(text: string, use: PolicyUse): Policy {
   };
   const listed = members.has('Statement') ? listOf(members.get('Statement'), refuser('the policy, Statement')) : [];
   const statements = listed.map((statement, i) => parseStatement(statement, i + 1, parsing));
-  return { statements, isMinio, warnings: [...parsing.warnings] };
+  return { statements, isMinio, warnings: [...parsing.warnings, ...spellingWarnings(text)] };
+}
+
+/** Keys are compared byte for byte, and macOS writes the accents of a name as characters of their own. */
+function spellingWarnings(text: string): string[] {
+  if (!/[\u00c0-\uffff]|\\u/.test(text) || !/"(Deny|NotResource)"/.test(text)) return [];
+  const plain = JSON.stringify(JSON.parse(text));
+  const resources = new Set(plain.match(/arn:aws:s3:::[^"]*/g));
+  const lone = [...resources].find(
+    (each) => !resources.has(each.normalize('NFC')) || !resources.has(each.normalize('NFD')),
+  );
+  if (lone === undefined) return [];
+  const other = lone === lone.normalize('NFD') ? lone.normalize('NFC') : lone.normalize('NFD');
+  const escaped = other.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return [`${lone} matches only one Unicode spelling of its accents. To deny the other too, add "${escaped}"`];
 }

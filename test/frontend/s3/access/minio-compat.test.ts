@@ -237,6 +237,7 @@ t.test('a snowball upload', async (t) => {
   t.equal(await codeOf(send(limited, archive, 'no')), 'AccessDenied');
   t.equal(await codeOf(send(admin, archive.subarray(0, 300_000), 'no')), 'InvalidRequest');
   t.equal(await codeOf(send(admin, await tarOf('bills', 'link'), 'no')), 'InvalidRequest');
+  t.equal(await codeOf(send(admin, gzipSync(archive).subarray(0, 99), 'no')), 'InvalidRequest');
   t.equal(await codeOf(send(admin, gzipSync(Buffer.alloc(70e6)), 'no')), 'EntityTooLarge');
   t.equal(await post(admin, 'no', { 'x-amz-meta-snowball-auto-extract': 'true' }), 501);
   t.same(await keys('no'), []);
