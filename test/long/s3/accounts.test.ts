@@ -59,7 +59,7 @@ await t.test('bad input is refused with its cause', async (t) => {
   await writeFile(file, document.replace('Resource', 'Resources'));
   t.match(await refusal(`policy create other ${file}`), /Resources/);
   await writeFile(file, Buffer.from([0x1f, 0x8b, 8, 0, 0, 0]));
-  t.match(await refusal(`policy create other ${file}`), /not (a )?text/);
+  t.match(await refusal(`policy create other ${file}`), /not text in UTF-8/);
   t.match(await refusal('policy create other /dev/zero'), /at most 20480 bytes/);
   t.match(await refusal(`policy create other ${file}.missing`), /keep\.json\.missing/);
   t.match(await refusal('policy attach keep'), /give --user, --group or --role/);
