@@ -3057,6 +3057,8 @@ export interface Operations {
         address: string;
         /** The directories that are copied, separated by commas. */
         path: string;
+        /** The directory that a restore must go into, so that each file gets its old path. */
+        top?: string;
         /** It is null if the backup has no key. */
         key_fingerprint: string | null;
         accounts: boolean;
@@ -3187,6 +3189,8 @@ export interface Operations {
       address: string;
       /** The directories that are copied, separated by commas. */
       path: string;
+      /** The directory that a restore must go into, so that each file gets its old path. */
+      top?: string;
       /** It is null if the backup has no key. */
       key_fingerprint: string | null;
       accounts: boolean;
@@ -3222,6 +3226,8 @@ export interface Operations {
         address: string;
         /** The directories that are copied, separated by commas. */
         path: string;
+        /** The directory that a restore must go into, so that each file gets its old path. */
+        top?: string;
         /** It is null if the backup has no key. */
         key_fingerprint: string | null;
         accounts: boolean;
