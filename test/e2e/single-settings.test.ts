@@ -1,5 +1,5 @@
 /** Tests with the real command that repeated options add up, and that what a command does not name stays (I20). */
-import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { mainProgram, TestPool } from '../support/pool.js';
@@ -170,6 +170,9 @@ await t.test('receivers of alerts', async (t) => {
     t.match(await refusal(`setup POOL --no-boot --yes --mail a@example.org${server}`), 'these steps are not done');
   }
   t.same(await stored(), before);
+  await ostraka('alert set POOL 1 --smtp-security starttls');
+  await ostraka('alert set POOL 1 --smtp 127.0.0.1:2');
+  t.has(await stored(), { receivers: [{ smtp: { port: 2, security: 'starttls' } }] });
   t.match(await refusal('setup POOL --no-boot --yes --snapshots all'), 'cannot keep all');
 });
 
@@ -199,7 +202,20 @@ await t.test('a backup of some directories says what it lacks', async (t) => {
   for (const text of ['a part of the bucket', 'second Unicode spelling', '--into other/B\u00fcro']) {
     t.match(added, text);
   }
+  t.match(await ostraka('backup run POOL part'), { notes: [/second Unicode spelling/] });
   t.has(await ostraka('backup set POOL part --path other/B\u00fcro --path other/Bu\\xcc\\x88ro'), {
     paths: ['/other/Bu\u0308ro', '/other/B\u00fcro'],
   });
+});
+
+await t.test('a change of a backup loses and exposes nothing in silence', async (t) => {
+  const add = 'backup add POOL plain --to HERE/plain --unencrypted';
+  await ostraka(`${add} --path taxes`);
+  await cp(join(pool.root, 'plain'), join(pool.root, 'outdated'), { recursive: true });
+  await ostraka('backup run POOL plain');
+  t.has(await ostraka(`${add} --replace`), { path: '/taxes' });
+  t.match(await ostraka('backup set POOL plain --keep yearly=5'), { warnings: [/next run deletes all but yearly=5/] });
+  const restore = 'backup restore POOL --from plain --into drill --backup-key-file HERE/absent --path / --path nope';
+  t.match(await refusal(restore), /is not read.*has no "nope"/s);
+  t.hasStrict(await ostraka('backup set POOL plain --to HERE/outdated'), { last_good: null });
 });

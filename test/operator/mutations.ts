@@ -3,7 +3,7 @@ import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/package-root.js';
 import { run } from '../support/run.js';
-import { HANG_MS } from './action.js';
+import { HANG_MS } from './claims.js';
 
 export interface Mutation {
   /** The fault that returns. */
@@ -31,8 +31,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: '"backup add" copies only the last --path',
     file: 'src/cli/commands/backups/add.ts',
-    fixed: "given.path ?? ['/']",
-    broken: "given.path?.slice(-1) ?? ['/']",
+    fixed: 'client, given.path)',
+    broken: 'client, given.path.slice(-1))',
     seed: 670,
     action: 'backup add',
     finding: /the files that .* lacks/,

@@ -2,6 +2,7 @@
 import type { Settings } from '../../copies/backup/backup-service.js';
 import type { Backup } from '../../copies/backup/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
+import { formatKeep } from '../../copies/backup/retention.js';
 import { shown } from '../../copies/backup/site.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
 import { VERIFY_SECONDS } from '../../copies/backup/verification.js';
@@ -9,7 +10,7 @@ import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { replacementWarnings } from '../api/replacement.js';
 
-type Named = Readonly<Partial<Record<'every' | 'accounts', unknown>>>;
+type Named = Readonly<Partial<Record<'every' | 'accounts' | 'path' | 'paths', unknown>>>;
 
 export function droppedPaths(old: Settings, wanted: Settings): string[] {
   const paths = chosenPaths(wanted).map(shown);
@@ -18,7 +19,18 @@ export function droppedPaths(old: Settings, wanted: Settings): string[] {
     .filter((path) => !paths.includes(path));
 }
 
-/** The schedule, the accounts, and more parity or verification than the default are protections. */
+export function expiryWarnings(old: Settings, { keep }: Settings): string[] {
+  if (old.keep !== undefined || keep === undefined) return [];
+  return [
+    `the backup has kept all its points so far. The next run deletes all but ${formatKeep(keep)} and the newest. ` +
+      '"ostraka backup set --keep all" prevents that.',
+  ];
+}
+
+/**
+ * The schedule, the accounts, and more parity or verification than the default are protections. So are the paths, if
+ * the repository is not encrypted.
+ */
 export function replacing(old: Backup, wanted: Settings, named: Named): { settings: Settings; warnings: string[] } {
   let settings = wanted;
   const kept: string[] = [];
@@ -47,6 +59,16 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
   if (counts.length > 0) dropped.push(`--keep ${counts.join()}`);
   if (old.limit !== undefined && wanted.limit === undefined) dropped.push(`--limit ${old.limit}`);
   if (old.expiresOthers && !wanted.expiresOthers) dropped.push('--expire-others');
-  dropped.push(...droppedPaths(old, wanted).map((path) => `--path ${path}`));
-  return { settings, warnings: replacementWarnings({ kept, dropped }, 'ostraka backup set') };
+
+  const paths = droppedPaths(old, wanted).map((path) => `--path ${path}`);
+  const { key } = wanted.target;
+  const isUnencrypted = key !== undefined && key.master === undefined;
+  if (isUnencrypted && (named.path ?? named.paths ?? wanted.whole) === undefined) {
+    settings = { ...settings, path: old.path, included: old.included };
+    kept.push(...paths);
+  } else {
+    dropped.push(...paths);
+  }
+  const warnings = replacementWarnings({ kept, dropped }, 'ostraka backup set');
+  return { settings, warnings: [...warnings, ...expiryWarnings(old, wanted)] };
 }

@@ -71,11 +71,13 @@ export const restoreOperations = [
       const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
       const usesOwnPoints = backup !== undefined && request.source === undefined;
       const pointChoice = usesOwnPoints ? { source: backups.site.id, lastState: backup.lastState } : {};
+      const named = pathsOf(request);
       const options = {
         ...request,
         ...pointChoice,
         into: await spelledInPool(host.pool, namesOf(request.into)),
-        ...choosePaths(pathsOf(request)),
+        ...choosePaths(named),
+        named,
         exact: request.exact === true,
         definer: definerOf(host),
       };

@@ -9,6 +9,7 @@ import { backupReportSchema } from '../../copies/backup/backup-report.js';
 import type { Settings } from '../../copies/backup/backup-service.js';
 import { type DestinationAccess, keepSchema, type Backup } from '../../copies/backup/definitions.js';
 import { normaliseDestination, destinationsOverlap, refuseSealed } from '../../copies/backup/open-destination.js';
+import { pathWarnings } from '../../copies/backup/path-warnings.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { formatKeep, parseKeep } from '../../copies/backup/retention.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
@@ -36,9 +37,8 @@ import {
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
-import { pathWarnings } from './path-warnings.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
-import { replacing, droppedPaths } from './replace.js';
+import { droppedPaths, expiryWarnings, replacing } from './replace.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
 async function headerAt(host: Host, access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
@@ -65,7 +65,11 @@ function keyFrom(
 }
 
 /** The other machine parses the counts, and would refuse every run. */
-const checkedKeep = (keep: Schedule): Schedule | undefined => parseKeep(formatKeep(keep));
+function checkedKeep(keep: Schedule): Schedule | undefined {
+  const counts = formatKeep(keep);
+  if (counts === '') refuse('EINVAL', 'the count of every period would be 0', 'To keep every point, give --keep all.');
+  return parseKeep(counts);
+}
 
 /** @param whole the address, if the backup is that of a whole cluster */
 async function directoriesOf(
@@ -227,7 +231,7 @@ export const setUpOperations = [
           'The daemon opens or creates the repository.',
         v.optional(v.nullable(v.pipe(text, v.maxLength(4096)))),
       ),
-      path: v.optional(path, '/'),
+      path: about('The default is `/`.', v.optional(path)),
       paths,
       every: about(
         'In seconds. With null, or without it in a new backup, it runs only on request.',
@@ -276,7 +280,7 @@ export const setUpOperations = [
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
       const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
       const whole = partition === undefined ? undefined : place.address;
-      const choice = await directoriesOf(host, pathsOf(request), whole);
+      const choice = await directoriesOf(host, pathsOf({ ...request, path: request.path ?? '/' }), whole);
       needWritable(host);
       if (secret !== undefined && (request.key ?? request.header) !== undefined) {
         refuse('EINVAL', '"secret" excludes "key" and "header"');
@@ -307,7 +311,7 @@ export const setUpOperations = [
       const old = replace ? await backups.definitions.get(name).catch(ignoreCodes('ENOENT')) : undefined;
       const { settings, warnings } =
         old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
-      const ofPaths = await pathWarnings(host.pool, choice);
+      const ofPaths = await pathWarnings(backups.site, settings);
       const answer = await define(host, settings, header, replace, connection);
       return { ...answer, warnings: [...answer.warnings, ...warnings, ...ofPaths] };
     },
@@ -345,13 +349,17 @@ export const setUpOperations = [
           checkDestination(host, settings);
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
-          if (request.paths !== undefined) warnings.push(...(await pathWarnings(host.pool, settings)));
+          if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.site, settings)));
+          warnings.push(...expiryWarnings(old, settings));
           if (settings.target === old.target) return settings;
           const examined = await examineRepository(host, settings, undefined, work);
           warnings.push(...(examined?.warnings ?? []));
           return settings;
         }),
       );
+      if (request.address !== undefined && report.last_good === null) {
+        warnings.push('the new address has no current copy until the next run.');
+      }
       return { ...report, warnings };
     },
   }),

@@ -81,9 +81,9 @@ export class Secret {
   }
 
   get #plainText(): string {
-    return this.isRandom && this.recoveryKey === undefined
-      ? ''
-      : trimInvisible(textOf(this.#given) ?? '').replaceAll('\r\n', '\n');
+    if (this.isRandom && this.recoveryKey === undefined) return '';
+    const text = textOf(this.#given) ?? decodeWestern(this.#given) ?? '';
+    return trimInvisible(text).replaceAll('\r\n', '\n');
   }
 
   /**
@@ -101,10 +101,7 @@ export class Secret {
    */
   otherForms(): Secret[] {
     const text = this.#plainText;
-    if (text === '') {
-      const western = this.isRandom || this.isBlank ? undefined : decodeWestern(this.#given);
-      return western === undefined ? [] : [new Secret(western).plain()];
-    }
+    if (text === '') return [];
     const lines = `${text}\n`.replaceAll('\n', '\r\n');
     const forms = [`${text} `, lines, BYTE_ORDER_MARK + lines, Buffer.from(BYTE_ORDER_MARK + lines, 'utf16le')];
     // A key that was typed from paper has spaces between its groups, or line breaks.

@@ -29,7 +29,7 @@ export function decodeText(bytes: Buffer): string | undefined {
 
 /**
  * Decodes Windows-1252, which Windows calls ANSI. Returns undefined for binary data, and for the code pages of other
- * alphabets, whose words have no ASCII letters.
+ * alphabets, whose words have no ASCII letters. Stored key slots depend on these exact rules.
  */
 export function decodeWestern(bytes: Buffer): string | undefined {
   const latin1 = bytes.toString('latin1');

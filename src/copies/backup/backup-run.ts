@@ -21,6 +21,7 @@ import { shown, type Site, stored, type Work } from './site.js';
 import type { Delivery, Destination } from './destination.js';
 import { Verification } from './verification.js';
 import { watchOwnership } from './part-record.js';
+import { spellingWarnings } from './path-warnings.js';
 
 /**
  * An interrupted transfer that does not fit is dropped once the present files need less than this share of its room.
@@ -249,16 +250,13 @@ export class BackupRun {
     isResumed = false,
   ): Promise<{ kept: KeptState | undefined; isFull: boolean; unreadable: number }> {
     const { site, backup, destination, work } = this;
+    await this.#checkPaths(snapshot);
     // The directory may have been replaced since the base.
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
     const { transfer } = outgoing;
     const states = await site.states(backup.path, backup.included);
     const kept = states.find((each) => each.snapshot.id === snapshot.id);
-    for (const path of chosenPaths(backup)) {
-      const row = await rowAt(stateAt(site, snapshot), stored(path));
-      if (!isDirectory(row?.mode ?? 0)) refuse('ENOTDIR', `${shown(path)} is not a directory any more`);
-    }
     if (kept === undefined && !isPresent(snapshot)) {
       refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
     }
@@ -318,6 +316,17 @@ export class BackupRun {
     if (!isPresent(snapshot)) await this.#dropExcept(snapshot);
     await this.#expire(delivery);
     return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
+  }
+
+  async #checkPaths(snapshot: Snapshot): Promise<void> {
+    const { site, backup } = this;
+    const hint = 'Give the present directories to "ostraka backup set --path".';
+    for (const path of chosenPaths(backup)) {
+      const row = await rowAt(stateAt(site, snapshot), stored(path));
+      if (row === undefined) refuse('ENOENT', `the pool has no ${shown(path)} any more`, hint);
+      if (!isDirectory(row.mode)) refuse('ENOTDIR', `${shown(path)} is not a directory any more`, hint);
+    }
+    for (const warning of await spellingWarnings(site, backup)) this.#notes.add(warning);
   }
 
   /** Lost secrets must not hold up the files. */

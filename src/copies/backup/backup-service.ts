@@ -22,7 +22,7 @@ import { isSshAddress } from './ssh/address.js';
 import { Meter } from './meter.js';
 import { destinationsOverlap, openDestination, reconnecting, withDestination } from './open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
-import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
+import { type CheckResult, INCOMPLETE, type PointReport, type RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
 import type { Delivered, Destination, DestinationOptions } from './destination.js';
 import { Verification } from './verification.js';
@@ -105,16 +105,9 @@ export class BackupService implements CopiesReporter {
       step: () => this.round(),
     });
     tasks.include(async () => {
-      const backups = await this.#readable().catch(orElse([]));
+      const backups = await this.definitions.readable().catch(orElse([]));
       return backups.map((backup) => this.#statusOf(backup));
     });
-  }
-
-  /** The status reports definitions that cannot be read. */
-  async #readable(): Promise<Backup[]> {
-    const names = await this.definitions.names();
-    const all = await Promise.all(names.map((name) => this.definitions.get(name).catch(ignoreFailure)));
-    return all.filter((backup) => backup !== undefined);
   }
 
   #statusOf({ name, lastFailure, lastGood, damage }: Backup): TaskStatus {
@@ -331,11 +324,11 @@ export class BackupService implements CopiesReporter {
 
       await this.#refuseRival(settings);
       await this.#create(settings, header, work);
-      await this.withDestination(target, undefined, work, (opened) => opened.points());
+      const points = await this.withDestination(target, undefined, work, (opened) => opened.points());
       return this.#exclusively(name, work, true, async () => {
         const current = await this.definitions.all();
         const old = current.find((each) => each.name === name);
-        return this.#store(old, settings);
+        return this.#store(old, settings, points);
       });
     });
   }
@@ -345,11 +338,10 @@ export class BackupService implements CopiesReporter {
     return this.#adding.enqueue(() =>
       this.change(name, work, async (old) => {
         const settings = await change(old);
-        if (settings.target !== old.target) {
-          await this.#refuseRival(settings);
-          await this.withDestination(settings.target, undefined, work, (opened) => opened.points());
-        }
-        return this.#store(old, settings);
+        if (settings.target === old.target) return this.#store(old, settings);
+        await this.#refuseRival(settings);
+        const points = await this.withDestination(settings.target, undefined, work, (opened) => opened.points());
+        return this.#store(old, settings, points);
       }),
     );
   }
@@ -366,12 +358,18 @@ export class BackupService implements CopiesReporter {
     }
   }
 
-  async #store(old: Backup | undefined, settings: Settings): Promise<BackupReport> {
+  /** @param points those at a new address, which may hold an outdated copy of the repository */
+  async #store(
+    old: Backup | undefined,
+    settings: Settings,
+    points: readonly PointReport[] = [],
+  ): Promise<BackupReport> {
     const { name, target } = settings;
     const isSame =
       old !== undefined &&
       isDeepStrictEqual(chosenPaths(old), chosenPaths(settings)) &&
-      isSameDestination(old.target, target);
+      isSameDestination(old.target, target) &&
+      (old.target.address === target.address || points.some(({ state }) => state === old.lastState));
     const history = isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
     const backup = { ...history, ...settings };
     await this.definitions.put(backup);
@@ -533,7 +531,7 @@ export class BackupService implements CopiesReporter {
   async round(): Promise<void> {
     const { clock } = this.site;
     const busy = new Set(this.#owners.keys());
-    const backups = await this.#readable();
+    const backups = await this.definitions.readable();
     const due = backups.filter((backup) => isDue(backup, clock.now().seconds));
     const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import type { StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
-import { isErrno, refuse } from '../../base/errors.js';
+import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import {
@@ -156,6 +156,13 @@ export class Definitions {
   async all(): Promise<Backup[]> {
     const rows = await this.index.scan(backupRange(BACKUPS_MAX));
     return rows.map(({ key, value }) => this.#decode(nameInKey(key), value));
+  }
+
+  /** Leaves out the definitions that cannot be read. The status reports those. */
+  async readable(): Promise<Backup[]> {
+    const names = await this.names();
+    const all = await Promise.all(names.map((name) => this.get(name).catch(ignoreFailure)));
+    return all.filter((backup) => backup !== undefined);
   }
 
   #decode(name: string, value: Buffer): Backup {

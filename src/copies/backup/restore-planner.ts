@@ -59,7 +59,7 @@ export class RestorePlanner {
       this.#carried === undefined
         ? download.outgoing.transfer.path.split('/').filter((name) => name !== '')
         : [...this.#carried.path, ...path];
-    this.#isInPlace = shown(into) === shown(this.#origin);
+    this.#isInPlace = shown(into).normalize() === shown(this.#origin).normalize();
     const isPart = path.length > 0 || included !== undefined;
     this.isCopy = !exact && (isPart || (into.length > 0 && !this.#isInPlace));
   }

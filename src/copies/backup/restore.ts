@@ -18,7 +18,11 @@ import { chooseParts, type OpenPart } from './choose-parts.js';
 import { joinedDownload } from './joined-download.js';
 import { partNotes } from './part-record.js';
 
-export type RestoreOptions = PointChoice & PlanOptions;
+export type RestoreOptions = PointChoice &
+  PlanOptions & {
+    /** All paths of the request. One that lies inside another must exist too. */
+    readonly named?: readonly (readonly string[])[];
+  };
 
 async function refuseMirror(site: Site, into: readonly string[]): Promise<void> {
   // A mirror would take a later state of its source in place of its files.
@@ -38,8 +42,13 @@ async function respelled(
     return download !== undefined;
   };
   const paths: string[][] = [];
-  for (const path of chosenPaths(options)) paths.push(await respell(path, exists));
-  return { ...options, ...choosePaths(paths) };
+  for (const path of options.named ?? chosenPaths(options)) paths.push(await respell(path, exists));
+  const choice = choosePaths(paths);
+  const outer = chosenPaths(choice).map(shown);
+  for (const path of paths) {
+    if (!outer.includes(shown(path))) await open(path);
+  }
+  return { ...options, ...choice };
 }
 
 export async function restore(

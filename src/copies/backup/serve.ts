@@ -17,11 +17,13 @@ import { barriersAbove } from '../../engine/history/mirrors/tree-settings.js';
 import type { PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { BytePipe } from './transfer/byte-pipe.js';
 import { readChanges } from './transfer/pump.js';
+import { isSshAddress } from './ssh/address.js';
 import { Channel, connectionLost, unexpected } from './ssh/channel.js';
 import * as protocol from './ssh/protocol.js';
 import { StreamReader } from './stream/stream-format.js';
 import type { Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { exportDefinitions, keepDefinitions, keptDefinitions, stateAt } from './carried-definitions.js';
+import { Definitions } from './definitions.js';
 import type { ServeResult } from './results.js';
 import { expiredPoints, parseKeep } from './retention.js';
 import { shown, type Site, stored, type Work } from './site.js';
@@ -204,6 +206,8 @@ export class ServedSession {
       );
     }
 
+    if (transfer.base === undefined && !isConfined) await this.#refusePartialReturn(path);
+
     const requested = isConfined || request.keep === undefined ? undefined : parseKeep(request.keep);
     const keep = request.keepsAll === true ? undefined : (options.keep ?? requested);
     // A source must not get round this pool's counts to use up its snapshots.
@@ -266,6 +270,22 @@ export class ServedSession {
     }
     expired += await this.#expire(path, keep);
     return { expired, notes, missing: await site.mirrors.knownMissing(stored(path), received.snapshot) };
+  }
+
+  /** The mirror of several paths must not come back in the place of their common directory, which has other files. */
+  async #refusePartialReturn(path: readonly string[]): Promise<void> {
+    const { pool, mirrors } = this.site;
+    const mirror = await mirrors.at(stored(path));
+    if (mirror !== undefined) return;
+    const backups = await new Definitions(pool.index, pool.secrets).readable();
+    for (const { name, target, path: top, included } of backups) {
+      if (included === undefined || !isSshAddress(target.address) || shown(top) !== shown(path)) continue;
+      refuse(
+        'ENOTEMPTY',
+        `the backup "${name}" mirrors only a part of ${shown(path)}, and this copy would remove the rest`,
+        'Copy each of its directories back by itself. To replace everything, remove that backup first.',
+      );
+    }
   }
 
   /** The mirror store words its hints for `ostraka receive`. */

@@ -33,7 +33,7 @@ for (const [name, save] of Object.entries(ENCODINGS)) {
     t.same(JSON.parse(await readDocument(at('policy'))), {});
     t.equal((await readAuthorities(at('pem'))).indexOf(PEM), 0);
     const key = await readKeyFile(context, at('word'));
-    t.ok([key.plain(), ...key.otherForms()].some((form) => form.reveal().equals(new Secret(WORD).reveal())));
+    t.same(key.plain().reveal(), new Secret(WORD).reveal());
 
     await t.rejects(readSecretText(at('blank'), 'the password'), /is empty/);
     await t.rejects(readNewKeyFile(context, at('blank')), /is empty/);

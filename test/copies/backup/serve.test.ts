@@ -145,3 +145,24 @@ t.test('shared data crosses the link once', async (t) => {
   t.ok((await nas.copy()).sent_bytes < 250_000);
   t.same(await vault.tree('copy'), await nas.tree());
 });
+
+t.test('the mirror of several paths comes back one directory at a time', async (t) => {
+  const { nas, vault } = await pair(t);
+  for (const name of ['taxes', 'photos', 'films']) {
+    const { ino } = await nas.pool.namespace.mkdir(ROOT, name, 0o755, root);
+    await nas.write(name, 10, ino);
+  }
+  await nas.define({ included: [['photos'], ['taxes']] });
+  await nas.copy();
+  const films = await nas.tree('films');
+  await vault.site.mirrors.promote(['copy']);
+  await vault.define({ path: ['copy'] }, 'ssh://nas/tank');
+  await t.rejects(vault.copy({ force: true }), /would remove the rest/);
+
+  await vault.define({ path: ['copy', 'taxes'] }, 'ssh://nas/tank/taxes');
+  await vault.copy({ force: true });
+  await nas.site.mirrors.promote(['taxes']);
+  await nas.copy({ force: true });
+  t.same(await nas.tree('films'), films);
+  t.same(await vault.tree('copy', 'taxes'), await nas.tree('taxes'));
+});

@@ -1,6 +1,8 @@
 /** `ostraka apply`, which sends many operations. The checks use the users and buckets that the file describes. */
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
-import { claim, words, type Action } from '../action.js';
+import type { Action } from '../action.js';
+import { claim } from '../claims.js';
+import { words } from '../words.js';
 import { ANY } from '../world/settings.js';
 import { bucketWithRule, claimExpiry, PAST } from './rules.js';
 import { drawKey, newUser, saveAsEditor, watchKey } from './subjects.js';

@@ -1,6 +1,8 @@
 /** Buckets with their versions and uploads, and migration. The checks are requests to S3. */
 import { readFile } from 'node:fs/promises';
-import { claim, each, eventually, RUNNING, words, type Action } from '../action.js';
+import { RUNNING, type Action } from '../action.js';
+import { claim, eventually } from '../claims.js';
+import { each, words } from '../words.js';
 import { FAR_KEY } from '../world/far-server.js';
 import { elementOf } from '../world/http.js';
 import type { Reader } from '../world/readers.js';

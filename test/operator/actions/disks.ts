@@ -2,7 +2,9 @@
 import { readdir, readlink, rm } from 'node:fs/promises';
 import { must } from '../../../src/base/assert.js';
 import { ignoreCodes } from '../../../src/base/expected-errors.js';
-import { claim, eventually, RUNNING, words, type Action } from '../action.js';
+import { RUNNING, type Action } from '../action.js';
+import { claim, eventually } from '../claims.js';
+import { words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { PARITY } from '../world/disks.js';
 import { ANY } from '../world/settings.js';

@@ -2,7 +2,9 @@
  * Quotas, locks and storage classes. The checks write beyond a limit, delete what is locked and look for the shards.
  */
 import { readFile, unlink, writeFile } from 'node:fs/promises';
-import { claim, outcomeOf, words, type Action } from '../action.js';
+import type { Action } from '../action.js';
+import { claim, outcomeOf } from '../claims.js';
+import { words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { PARITY } from '../world/disks.js';
 import { elementOf, type Key } from '../world/http.js';

@@ -1,7 +1,9 @@
 /** The jobs and the settings of the pool. */
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
-import { claim, someOptions, words, type Action } from '../action.js';
+import { someOptions, type Action } from '../action.js';
+import { claim } from '../claims.js';
+import { words } from '../words.js';
 import type { World } from '../world/world.js';
 import { inDays, newFile } from './subjects.js';
 

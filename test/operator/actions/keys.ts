@@ -1,7 +1,9 @@
 /** Access keys, tokens, passwords and the keys of encryption. Each check tries the new secret or the revoked one. */
 import { writeFile } from 'node:fs/promises';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
-import { claim, each, LOCAL, RUNNING, words, type Action } from '../action.js';
+import { LOCAL, RUNNING, type Action } from '../action.js';
+import { claim } from '../claims.js';
+import { each, words } from '../words.js';
 import { isServed } from '../world/http.js';
 import { ANY } from '../world/settings.js';
 import type { World } from '../world/world.js';

@@ -1,5 +1,7 @@
 /** Alerts and the doctor. The checks send a message, and see who gets it. */
-import { claim, each, LOCAL, RUNNING, words, type Action } from '../action.js';
+import { LOCAL, RUNNING, type Action } from '../action.js';
+import { claim } from '../claims.js';
+import { each, words } from '../words.js';
 import { ANY } from '../world/settings.js';
 import type { World } from '../world/world.js';
 

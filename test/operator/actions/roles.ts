@@ -1,6 +1,7 @@
 /** Roles and single sign-on. Each check asks STS for temporary credentials, and reads with them. */
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
-import { each, someOptions, words, type Action } from '../action.js';
+import { someOptions, type Action } from '../action.js';
+import { each, words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { elementOf, isServed, type Key } from '../world/http.js';
 import type { Reader } from '../world/readers.js';

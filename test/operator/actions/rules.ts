@@ -1,5 +1,7 @@
 /** The lifecycle rules and the websites of buckets. The checks apply the rules, and visit the websites. */
-import { claim, words, type Action } from '../action.js';
+import type { Action } from '../action.js';
+import { claim } from '../claims.js';
+import { words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { isServed, send, type Reply } from '../world/http.js';
 import { ADMIN, type World } from '../world/world.js';

@@ -2,7 +2,9 @@
 import { rm } from 'node:fs/promises';
 import { must } from '../../../src/base/assert.js';
 import { freePort } from '../../support/ports.js';
-import { claim, each, LOCAL, outcomeOf, someOptions, words, type Action, type Choice } from '../action.js';
+import { LOCAL, someOptions, type Action, type Choice } from '../action.js';
+import { claim, outcomeOf } from '../claims.js';
+import { each, words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { FAR_KEY } from '../world/far-server.js';
 import { isServed, send } from '../world/http.js';

@@ -2,7 +2,9 @@
 import { mkdir } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { exists } from '../../support/pool.js';
-import { claim, eventually, outcomeOf, someOptions, words, type Action } from '../action.js';
+import { someOptions, type Action } from '../action.js';
+import { claim, eventually, outcomeOf } from '../claims.js';
+import { words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { claimContents, claimTree, FOLDERS, PRIVATE_FILE, within } from '../world/documents.js';
 import { ANY } from '../world/settings.js';

@@ -2,7 +2,9 @@
 import { stat, truncate, writeFile } from 'node:fs/promises';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { run } from '../../support/run.js';
-import { claim, HANG_MS, LOCAL, outcomeOf, words, type Action } from '../action.js';
+import { LOCAL, type Action } from '../action.js';
+import { claim, HANG_MS, outcomeOf } from '../claims.js';
+import { words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { claimTree } from '../world/documents.js';
 import type { World } from '../world/world.js';

@@ -1,5 +1,7 @@
 /** Targets, notifications and replication. The checks write an object, and wait for it at the target. */
-import { claim, eventually, outcomeOf, words, type Action } from '../action.js';
+import type { Action } from '../action.js';
+import { claim, eventually, outcomeOf } from '../claims.js';
+import { words } from '../words.js';
 import type { Dice } from '../dice.js';
 import { FAR_KEY } from '../world/far-server.js';
 import { REFUSED } from '../world/webhooks.js';

@@ -1,7 +1,9 @@
 /** Users, groups and policies. Each check signs a request with a key of the user. */
 import { stat } from 'node:fs/promises';
 import { archiveOf, policy as minioPolicy } from '../../admin/accounts/minio-archive.js';
-import { claim, each, outcomeOf, someOptions, words, type Action } from '../action.js';
+import { someOptions, type Action } from '../action.js';
+import { claim, outcomeOf } from '../claims.js';
+import { each, words } from '../words.js';
 import { ANY } from '../world/settings.js';
 import type { World } from '../world/world.js';
 import { drawKey, newGroup, newKey, newUser, readPolicy, saveAsEditor, watchKey } from './subjects.js';

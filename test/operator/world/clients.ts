@@ -7,7 +7,7 @@ import { ModelFile } from '../../simulation/clients/model.js';
 import { expect } from '../../simulation/violation.js';
 import { sleep } from '../../support/pool.js';
 import type { Dice } from '../dice.js';
-import type { World } from './world.js';
+import type { Machine } from './machine.js';
 
 const BUCKET = 'live';
 const SIZES = [900, 150_000];
@@ -33,7 +33,7 @@ export class Clients {
   #isRunning = false;
 
   constructor(
-    private readonly world: World,
+    private readonly world: Machine,
     private readonly dice: Dice,
   ) {}
 

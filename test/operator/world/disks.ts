@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { ignoreCodes } from '../../../src/base/expected-errors.js';
 import { RECORD_MAGIC } from '../../../src/data/storage/format/record.js';
 import { RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
-import { claim, eventually } from '../action.js';
+import { claim, eventually } from '../claims.js';
 import type { Dice } from '../dice.js';
-import type { World } from './world.js';
+import type { Machine } from './machine.js';
 
 /** Every class of the pool has this parity. */
 export const PARITY = 2;
@@ -40,7 +40,7 @@ export class Disks {
   /** The one disk that may have damage of which the pool does not know. */
   rotten: string | undefined;
 
-  constructor(private readonly world: World) {}
+  constructor(private readonly world: Machine) {}
 
   /** Returns the data disks that are in use. */
   async present() {

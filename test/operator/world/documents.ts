@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { differences, digests } from '../../support/tree.js';
-import { claim } from '../action.js';
+import { claim } from '../claims.js';
 import type { Dice } from '../dice.js';
 
 /** Maps the path of each file to its SHA-256. */

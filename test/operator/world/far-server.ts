@@ -8,9 +8,10 @@ import { join } from 'node:path';
 import { shellWord } from '../../../src/base/printable.js';
 import { TestPool, until } from '../../support/pool.js';
 import { freePort } from '../../support/ports.js';
-import { claim, HANG_MS, words } from '../action.js';
+import { claim, HANG_MS } from '../claims.js';
+import { words } from '../words.js';
 import { send, sendS3, type Key, type Reply, type S3Request } from './http.js';
-import type { World } from './world.js';
+import type { Machine } from './machine.js';
 
 export const FAR_KEY: Key = { id: 'far-root', secret: 'far-root-secret' };
 
@@ -18,12 +19,12 @@ export class FarServer {
   #process: ChildProcess | undefined;
 
   private constructor(
-    private readonly world: World,
+    private readonly world: Machine,
     readonly pool: TestPool,
     readonly port: number,
   ) {}
 
-  static async create(world: World): Promise<FarServer> {
+  static async create(world: Machine): Promise<FarServer> {
     const pool = await TestPool.create(world, { name: 'far', disks: 1, raw: true, program: world.program });
     const server = new FarServer(world, pool, await freePort());
     await server.start();

@@ -6,7 +6,7 @@ import * as https from 'node:https';
 import { buffer } from 'node:stream/consumers';
 import { sign, signingKey, stringToSign } from '../../../src/frontend/s3/auth/signature-v4.js';
 import { sleep } from '../../support/pool.js';
-import { HANG_MS } from '../action.js';
+import { HANG_MS } from '../claims.js';
 
 export interface Address {
   readonly port: number;

@@ -3,12 +3,17 @@
  * the restarts, restores and rollbacks that follow.
  */
 import { expect } from '../../simulation/violation.js';
-import type { Plan } from '../action.js';
 
 export interface Reader {
   readonly name: string;
   readonly tryToRead: () => Promise<boolean>;
   canRead: boolean;
+}
+
+/** The readers who gain or lose access. All others must keep what they have. */
+export interface AccessChange {
+  readonly grants?: readonly Reader[];
+  readonly revokes?: readonly Reader[];
 }
 
 /** Each costs a request a step. The older ones take turns, and all of them try at the end of a history. */
@@ -32,7 +37,7 @@ export class Readers {
     return reader;
   }
 
-  async verify({ grants = [], revokes = [] }: Plan): Promise<void> {
+  async verify({ grants = [], revokes = [] }: AccessChange): Promise<void> {
     for (const reader of grants) reader.canRead = true;
     for (const reader of revokes) reader.canRead = false;
     this.#turn = (this.#turn + 1) % TURNS;

@@ -11,17 +11,18 @@ import { readDefinition, type PoolDefinition } from '../../../src/pool/config/po
 import { certificate } from '../../base/net/rig.js';
 import { expect } from '../../simulation/violation.js';
 import { forgetJournals, pidsOf } from '../../support/janitor.js';
-import { TestPool, until, type Teardown } from '../../support/pool.js';
+import { TestPool, until } from '../../support/pool.js';
 import { freePort } from '../../support/ports.js';
 import { run, type RunResult } from '../../support/run.js';
-import { claim, eventually, HANG_MS, words } from '../action.js';
+import { claim, eventually, HANG_MS } from '../claims.js';
+import { words } from '../words.js';
 import { Dice } from '../dice.js';
-import type { History } from '../history.js';
 import { Clients } from './clients.js';
 import { Disks, PARITY } from './disks.js';
 import { claimTree, Documents, PRIVATE_FILE } from './documents.js';
 import { FAR_KEY, FarServer } from './far-server.js';
 import { isServed, send, sendS3, type Address, type Key, type Reply, type Request, type S3Request } from './http.js';
+import type { Machine } from './machine.js';
 import { Readers } from './readers.js';
 import { Webhooks } from './webhooks.js';
 
@@ -33,9 +34,14 @@ export const SECRET_OBJECT = 'vault/secret';
 /** Readers without access are refused all the time, and need not be slowed down for it. */
 export const FAILURES_A_SECOND = 4000;
 
+interface Start {
+  readonly seed: number;
+  readonly isEncrypted: boolean;
+}
+
 type CleanUp = () => Promise<void> | void;
 
-export class World implements Teardown {
+export class World implements Machine {
   readonly folders: Folders;
   /** A directory at the start of the PATH. */
   readonly programs: string;
@@ -79,7 +85,7 @@ export class World implements Teardown {
     });
   }
 
-  static async create({ seed, isEncrypted }: History, program: string, log: (line: string) => void): Promise<World> {
+  static async create({ seed, isEncrypted }: Start, program: string, log: (line: string) => void): Promise<World> {
     const options = { name: 'tank', program, encrypt: isEncrypted, initArguments: words`--code 2+${PARITY}` };
     const pool = await TestPool.create({ teardown: () => undefined }, options);
     return new World(pool, program, seed, log);

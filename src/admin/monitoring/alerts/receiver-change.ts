@@ -16,7 +16,7 @@ import {
 
 const smtpChangeSchema = v.strictObject({
   server: about(
-    'Its `security` counts only if the host or the port is new.',
+    'Its `security` counts only if the host or the port is new. A new port never turns TLS off.',
     v.optional(v.pick(smtpSchema, ['host', 'port', 'security', 'user'])),
   ),
   security: v.optional(smtpSchema.entries.security),
@@ -37,7 +37,11 @@ function changedServer(old: SmtpServer | undefined, change: Infer<typeof smtpCha
   const server = change.server ?? old ?? refuse('EINVAL', 'this option needs --smtp');
   const { host, port } = server;
   const isSameHost = host === old?.host;
-  const usualSecurity = isSameHost && port === old.port ? old.security : server.security;
+  const keepsSecurity = isSameHost && (port === old.port || server.security === 'none');
+  const usualSecurity = keepsSecurity ? old.security : server.security;
+  if (change.password === null && change.server?.user !== undefined) {
+    refuse('EINVAL', 'a user of the mail server needs a password');
+  }
   const user = change.password === null ? undefined : (server.user ?? old?.user);
   if (user !== undefined && change.password === undefined && !(isSameHost && user === old.user)) {
     refuse(

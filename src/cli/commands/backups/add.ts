@@ -137,7 +137,7 @@ first point of each, and the newest.`,
   }
   await refuseMountpoint(session, address);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
-    const paths = await existingPaths(session, client, given.path ?? ['/']);
+    const paths = given.path && (await existingPaths(session, client, given.path));
     const repository = isSshAddress(address)
       ? undefined
       : await repositoryFields(session, client, address, file, unencrypted);
@@ -145,7 +145,7 @@ first point of each, and the newest.`,
       verb: 'backup-add',
       name,
       address,
-      ...pathFields(paths),
+      ...(paths && pathFields(paths)),
       every,
       keep,
       limit,

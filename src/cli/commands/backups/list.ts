@@ -13,7 +13,7 @@ import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
-import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
+import { KEY_FILE, ownCredentials, refuseKey, unlock, warnOfUnreadKey } from './places.js';
 
 function stateOf(backup: BackupReport): string {
   const { running, last_failure: failure, overdue, last_good: good, damage } = backup;
@@ -122,6 +122,7 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   const { output, pool } = session;
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
   if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
+  if (from === undefined) warnOfUnreadKey(session, file);
   let points: PointReport[];
   if (from !== undefined) points = await pointsAt(session, from, file);
   else if (name !== undefined) points = await pointsOf(session, name);

@@ -116,6 +116,15 @@ export function refuseKey(file: string | undefined): void {
   }
 }
 
+/** A rehearsal must not seem to confirm a key. */
+export function warnOfUnreadKey({ output }: Session, file: string | undefined): void {
+  if (file === undefined) return;
+  output.warning(
+    '--backup-key-file is not read, because the pool has the keys of its backups. ' +
+      'To test the file, give the address after --from.',
+  );
+}
+
 /** The daemon knows only a present mount. A later one would hide the backup. */
 export async function refuseMountpoint(session: Session, address: string): Promise<void> {
   if (session.remote || !isDirectoryAddress(address)) return;

@@ -6,7 +6,7 @@ import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { remoteCommand } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { formatTime, nowMs } from '../../shared/values.js';
-import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock, pathFields } from './places.js';
+import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock, pathFields, warnOfUnreadKey } from './places.js';
 import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 function parseAt(text: string): number | undefined {
@@ -60,6 +60,7 @@ The copy gives no additional user access to them, and you can delete it.`,
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
   if (address !== undefined && isSshAddress(address)) refuseKey(file);
+  if (address === undefined) warnOfUnreadKey(session, file);
   const { received } = await session.open(async (client) => {
     const request = {
       verb: 'backup-restore',

@@ -31,9 +31,11 @@ export const set = remoteCommand('set', 'change some options of a backup, and ke
 The command needs no key. Only --to and --new-credentials contact the
 destination. A run that is in progress ends, and the next one continues it.
 
-A period that --keep does not name keeps its count, and 0 ends one. The values
-of --path replace the earlier ones, and the next run then copies everything.`,
-  examples: ['photos usb --every 6h', 'photos usb --keep yearly=5', 'photos usb --path taxes --path 2031'],
+A period that --keep does not name keeps its count, and 0 ends one. A backup
+that has kept all points has no counts yet, so name every period that you need.
+The values of --path replace the earlier ones, and the next run then copies
+everything.`,
+  examples: ['photos usb --every 6h', 'photos usb --keep daily=30,yearly=5', 'photos usb --path taxes --path 2031'],
 }).action(async (session, given) => {
   const { output, pool } = session;
   const { backup: name, to: address, path, every, keep, limit, parity, verifyEvery, accounts, expireOthers } = given;

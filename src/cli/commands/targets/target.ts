@@ -67,6 +67,7 @@ async function addressOf(
   if (s3 !== undefined) return { kind: 's3', url: s3 };
   if (nats !== undefined) return { kind: 'nats', url: nats };
   const url = webhook ?? (await readSecret(session, webhookFile, 'the webhook file'));
+  if (url?.includes('\n')) refuse('EINVAL', 'the webhook has several lines', 'Add a target for each URL.');
   return url === undefined ? undefined : { kind: 'webhook', url };
 }
 

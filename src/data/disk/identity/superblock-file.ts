@@ -158,7 +158,7 @@ export async function checkUnused(directory: SuperblockDirectory, joined?: Membe
       {
         ...where,
         hint: samePool
-          ? 'Give an empty directory.'
+          ? 'Give another directory. If you have just added this one, "ostraka status" shows the progress.'
           : 'Give another directory, or use that pool with "ostraka import". If the disk was removed from it, empty the directory first.',
       },
     );
