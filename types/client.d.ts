@@ -1464,7 +1464,7 @@ export interface Operations {
       level?: "info" | "warning" | "critical";
       /** Null selects sendmail. */
       smtp?: {
-        /** Its `security` counts only if the host or the port is new. */
+        /** Its `security` counts only if the host or the port is new. A new port never turns TLS off. */
         server?: {
           host: string;
           port: number;
@@ -2948,7 +2948,7 @@ export interface Operations {
       };
       /** The text of the key, in place of `key` and `header`, or null for no encryption. The daemon opens or creates the repository. */
       secret?: string | null;
-      /** A path from the root of the pool. The default is "/". */
+      /** The default is `/`. */
       path?: string;
       /** Several paths, in place of `path`. */
       paths?: ReadonlyArray<string>;
@@ -4889,6 +4889,7 @@ export interface Operations {
         /** The key has a policy of its own, which narrows its user's access. */
         restricted?: boolean;
       };
+      warnings?: ReadonlyArray<string>;
     };
   };
   /** Revoke an access key. */

@@ -170,10 +170,14 @@ await t.test('a start undoes nothing that the operator has done, and follows the
   }
 
   const edited = everything(name).replace('readonly', 'write-only');
-  t.same(await actions(edited, atStart), ['attach the policy "write-only"', 'detach the policy "read-only"']);
+  t.same(await actions(edited, atStart), [
+    'attach the policy "write-only"',
+    'detach the policy "007"',
+    'detach the policy "read-only"',
+  ]);
   t.same(await actions(everything(name), atStart), ['attach the policy "read-only"', 'detach the policy "write-only"']);
   t.match(await apply(everything(name)), {
-    changes: { length: 6 },
+    changes: { length: 5 },
     skipped: [{ subject: 'user "ann-idle"' }, { subject: 'key "ann"' }],
   });
 
@@ -251,4 +255,28 @@ await t.test('a Deny with accents gets a warning, unless it has both spellings',
   };
   t.match((await apply(denying('L\u00f6hne'))).warnings, [/Lo\\u0308hne/]);
   t.same((await apply(denying('L\u00f6hne', 'Lo\u0308hne'))).warnings, []);
+});
+
+await t.test('a start applies a revocation that is new in its file', async (t) => {
+  const start = (fields: string) => actions(`users: { gus: { ${fields} } }`, { atStart: true });
+  const document = JSON.stringify({ Statement: { Effect: 'Deny', Action: 's3:*', Resource: '*' } });
+  await socket.request({ verb: 'policy-create', name: 'barred', document });
+  await start('disabled: true, policies: [readonly]');
+  await socket.request({ verb: 'user-set', name: 'gus', disabled: false, policies: ['read-write', 'barred'] });
+  t.same(await start('policies: [readonly]'), []);
+  t.same(await start('disabled: true, policies: []'), [
+    'disable',
+    'detach the policy "read-only"',
+    'detach the policy "read-write"',
+  ]);
+});
+
+await t.test('a rule keeps its age, and is known in the form of another client', async (t) => {
+  const start = (rule: string) => actions(`buckets: { aged: { lifecycle: { old: { ${rule} } } } }`, { atStart: true });
+  await start('expire-noncurrent: 30d');
+  const { rules } = await socket.request({ verb: 'lifecycle-show', bucket: 'aged' });
+  const document = JSON.stringify({ Rules: [{ ...rules[0], Filter: { Prefix: '' } }] });
+  await socket.request({ verb: 'lifecycle-set', bucket: 'aged', document });
+  t.same(await start('expire-noncurrent: 90d'), ['set the lifecycle rule "old"']);
+  await t.rejects(start('keep-noncurrent: 2'), /lose its expire-noncurrent/);
 });

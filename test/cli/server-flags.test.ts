@@ -57,7 +57,7 @@ t.test('variables beside a command line', async (t) => {
   const env = { OSTRAKA_BUCKET: 'a, b', OSTRAKA_REGION: 'sun', OSTRAKA_WITNESS: '/w{a,b},/x', MINIO_BROWSER: 'Off\r' };
   const { flags, warnings } = withVariables({ ...NO_FLAGS, bucket: ['c'], region: 'moon', console: ':1' }, env);
   t.same(flags, { bucket: ['a', 'b', 'c'], region: 'moon', witness: ['/w{a,b}', '/x'], console: 'off' });
-  t.match(warnings, [/OSTRAKA_REGION is ignored/]);
+  t.match(warnings, [/OSTRAKA_REGION is ignored/, /--console is ignored/]);
   for (const bad of [{ OSTRAKA_BLOCK_PUBLIC_ACCESS: 'ture' }, { OSTRAKA_CERT_FILE: '/c' }, { OSTRAKA_KEY: '/k' }]) {
     t.throws(() => started(bad), { code: 'EINVAL' });
   }

@@ -219,3 +219,18 @@ await t.test('a change of a backup loses and exposes nothing in silence', async 
   t.match(await refusal(restore), /is not read.*has no "nope"/s);
   t.hasStrict(await ostraka('backup set POOL plain --to HERE/outdated'), { last_good: null });
 });
+
+await t.test('limits and pauses do not end in silence', async (t) => {
+  await ostraka('bucket create POOL aged');
+  const set = 'lifecycle set POOL aged old';
+  const rule = { Status: 'Disabled' };
+  await ostraka(`${set} --expire-noncurrent 90d --disabled`);
+  t.match(await ostraka(`${set} --keep-noncurrent 2`), { rules: [rule], warnings: [/kept: --expire-noncurrent 90d/] });
+  t.match(await ostraka(`${set} --keep-noncurrent 2 --expire-noncurrent 90d`), { rules: [{ Status: 'Enabled' }] });
+  t.match(await refusal('bucket set POOL aged --gid 7'), 'both --uid and --gid');
+
+  await ostraka('group create POOL ops --policy admin');
+  await ostraka('key create POOL bob --group ops --expires 7d --access-key bobkey');
+  t.match(await ostraka('key rotate POOL bobkey'), { warnings: [/had an expiry/] });
+  t.match(await refusal('user set POOL bob --no-admin'), 'through the group "ops"');
+});

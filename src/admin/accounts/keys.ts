@@ -57,7 +57,10 @@ function createKey(
 function rotateKey(edit: AccountEdit, id: string, graceSeconds: number, expires: number | undefined): RotationReport {
   const { user, policy, expiresSeconds = Infinity } = keyWithId(edit, id);
   const old = edit.changeKey(id, { expiresSeconds: Math.min(expiresSeconds, edit.nowSeconds + graceSeconds) });
-  return { ...createKey(edit, { user, policy, expiresSeconds: expires }), old_key: report(edit, old) };
+  const rotation = { ...createKey(edit, { user, policy, expiresSeconds: expires }), old_key: report(edit, old) };
+  if (expiresSeconds === Infinity || expires !== undefined) return rotation;
+  const warning = 'the old key had an expiry, but the new one has none. To limit it, rotate it with --expires.';
+  return { ...rotation, warnings: [warning] };
 }
 
 /** The key is made again, so that the temporary credentials from its old secret end too. */

@@ -31,7 +31,11 @@ export const newKeyReportSchema = v.object({
 });
 export type NewKeyReport = Infer<typeof newKeyReportSchema>;
 
-export const rotationReportSchema = v.object({ ...newKeyReportSchema.entries, old_key: keyReportSchema });
+export const rotationReportSchema = v.object({
+  ...newKeyReportSchema.entries,
+  old_key: keyReportSchema,
+  warnings: v.optional(texts),
+});
 export type RotationReport = Infer<typeof rotationReportSchema>;
 
 /**

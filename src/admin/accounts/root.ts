@@ -109,6 +109,13 @@ export async function setRoot(
       ({ id }) =>
         `the earlier key "${id}" of the user "${ROOT_USER}" is disabled. If it is needed, run "ostraka key enable".`,
     );
+    const others = accounts
+      .accessKeys()
+      .filter(({ id, user, disabled }) => user === ROOT_USER && id !== name && !disabled);
+    if (!wasMade && others.length > 0) {
+      const ids = others.map(({ id }) => id).join(', ');
+      warnings.push(`the user "${ROOT_USER}" keeps its other keys: ${ids}. "ostraka key delete" revokes them.`);
+    }
     const revocation = revocationOf(accounts, name, password);
     if (revocation !== undefined) warnings.push(`${revocation} The present password still signs in to the console.`);
     return warnings;

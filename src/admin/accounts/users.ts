@@ -64,6 +64,14 @@ export function changeUser(
   return edit.putUser({ name, uid, gid, policies, groups, disabled }, change.reuseName);
 }
 
+function refuseAdminByGroup(edit: AccountEdit, { name, groups }: User): void {
+  const group = groups.find((each) => edit.group(each)?.policies.includes('admin'));
+  if (group === undefined) return;
+  throw new OperatingError('EINVAL', `the user "${name}" would stay an administrator through the group "${group}"`, {
+    hint: 'Run "ostraka group remove" first.',
+  });
+}
+
 function details(edit: AccountEdit, { buckets }: ObjectStore, user: User): UserDetails {
   return userDetails({ view: edit, nowSeconds: edit.nowSeconds }, buckets, user);
 }
@@ -156,9 +164,11 @@ export const userOperations = [
     answer: userDetailsSchema,
     audit: { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'disabled'] },
     run: ({ store }, request) =>
-      store.accounts.edit((edit) =>
-        details(edit, store, changeUser(edit, userNamed(edit, request.name).name, request)),
-      ),
+      store.accounts.edit((edit) => {
+        const user = changeUser(edit, userNamed(edit, request.name).name, request);
+        if (request.admin === false) refuseAdminByGroup(edit, user);
+        return details(edit, store, user);
+      }),
   }),
   operation({
     name: 'user-delete',

@@ -109,6 +109,7 @@ async function setBucket(
   // A bad policy or an unknown user is reported before anything changes.
   const settings = settingsFor(access, bucket, change);
   if (typeof owner === 'string') userNamed(accounts, owner);
+  const files = (uid ?? gid) === undefined ? undefined : fileOwner(uid ?? bucket.files?.uid, gid ?? bucket.files?.gid);
 
   const bypass = newBypass(versioning ?? {}, bucket.objectLock === true);
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
@@ -116,10 +117,15 @@ async function setBucket(
   if (versioning !== undefined) bucket = await buckets.setVersioning(bucket, versioning);
   for (const [setting, value] of settings) await buckets.configure(bucket, setting, value);
   const newOwner = owner === undefined ? bucket.owner : (owner ?? NO_OWNER);
-  const usual = bucket.files ?? accounts.user(newOwner) ?? defaultOwner();
-  const files = (uid ?? gid) === undefined ? undefined : { uid: uid ?? usual.uid, gid: gid ?? usual.gid };
   if (owner !== undefined || files !== undefined) await buckets.setOwner(bucket, newOwner, files);
   return bucketNamed(access.store, name);
+}
+
+function fileOwner(uid: number | undefined, gid: number | undefined): { uid: number; gid: number } {
+  if (uid !== undefined && gid !== undefined) return { uid, gid };
+  throw new OperatingError('EINVAL', 'the files of this bucket get the uid and the gid of their uploaders', {
+    hint: 'To change that, give both --uid and --gid.',
+  });
 }
 
 async function directoryAt(pool: Pool, path: string): Promise<number> {

@@ -1,10 +1,11 @@
 /** Compares the policies, groups, users and keys of a file with those of a pool. */
 import type { GroupReport, KeyReport, UserReport } from '../../../admin/accounts/reports.js';
 import type { Client, ControlRequest } from '../../../admin/operations.js';
+import { allPages } from '../../../admin/paging.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { ACCOUNT_LIMITS } from '../../../engine/namespace/limits.js';
 import type { WantedUser } from './config-file.js';
-import { comparing, EXISTENCE, subjectOf, type Statement } from './statement.js';
+import { comparing, EXISTENCE, meaningOf, omitting, subjectOf, type Statement } from './statement.js';
 import type { Located } from './yaml-file.js';
 
 interface ListKind {
@@ -39,6 +40,7 @@ function listStatements(
 ): Statement[] {
   if (wanted === undefined) return [];
   const list = { subject, aspect: `${kind.item} list`, value: true };
+  const items = { subject, aspect: `${kind.item} items`, value: [...wanted.value.keys()].sort() };
   const membership = (name: string) => ({ subject, aspect: subjectOf(kind.item, name), value: true });
   const additions = [...wanted.value].map(([name, line]): Statement => ({
     ...membership(name),
@@ -55,13 +57,20 @@ function listStatements(
     line: wanted.line,
     action: `${kind.removing} the ${subjectOf(kind.item, name)}`,
     holds: false,
-    removes: { list, item: membership(name) },
+    removes: { list, items, item: membership(name) },
     requests: [kind.request(name, false)],
   }));
   // If there is room, the new items come first. Clients then keep working, and no Deny is absent for a moment.
   const hasRoom = additions.length + removals.length <= kind.countMax;
   const changes = hasRoom ? [...additions, ...removals] : [...removals, ...additions];
-  return [...changes, { ...list, line: wanted.line, action: '', holds: true, requests: [] }];
+  const records = [list, items].map((claim) => ({
+    ...claim,
+    line: wanted.line,
+    action: '',
+    holds: true,
+    requests: [],
+  }));
+  return [...changes, ...records];
 }
 
 export async function policyStatements(
@@ -128,6 +137,7 @@ export function* userStatements(
     ];
   };
   const firstPolicies = needs.length === 0 ? ['own-buckets'] : policies;
+  if (wanted.disabled === undefined) yield { subject, ...omitting('disabled', line) };
   if (wanted.disabled?.value === true) yield* setting('disabled', 'disable', false);
   yield* listStatements(subject, groupList(name), wanted.groups, stored?.groups ?? groups);
   yield* listStatements(subject, policyList({ users: [name] }), wanted.policies, stored?.policies ?? firstPolicies);
@@ -163,7 +173,10 @@ export async function keyStatements(
       requests: [stored === undefined ? create : replace],
     });
 
-    if (wanted.disabled === undefined) continue;
+    if (wanted.disabled === undefined) {
+      statements.push({ subject, ...omitting('disabled', line) });
+      continue;
+    }
     const { value: disabled } = wanted.disabled;
     statements.push({
       ...wanted.disabled,
@@ -175,4 +188,17 @@ export async function keyStatements(
     });
   }
   return statements;
+}
+
+/** Returns the policies that deny something, and the groups that have one, as subjects. */
+export async function denyingSubjects(client: Client): Promise<Set<string>> {
+  const denying = new Set<string>();
+  for (const { policy: name } of await allPages(client, 'policy-list')) {
+    const { document } = await client.request({ verb: 'policy-show', name });
+    if (/"deny"/i.test(JSON.stringify(meaningOf(document)))) denying.add(subjectOf('policy', name));
+  }
+  for (const { group, policies } of await allPages(client, 'group-list')) {
+    if (policies.some((name) => denying.has(subjectOf('policy', name)))) denying.add(subjectOf('group', group));
+  }
+  return denying;
 }

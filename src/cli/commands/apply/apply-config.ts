@@ -8,6 +8,7 @@ import type { Client } from '../../../admin/operations.js';
 import { asOperatingError, refuse, type OperatingError } from '../../../base/errors.js';
 import { pathOfFile } from '../../input/saved-file.js';
 import type { Output } from '../../shared/output.js';
+import { denyingSubjects } from './account-statements.js';
 import { refuseMistakes, withPlace, type Config } from './config-file.js';
 import { planOf, type Plan } from './plan.js';
 import { EXISTENCE, factOf, type Claim, type Statement } from './statement.js';
@@ -33,6 +34,13 @@ export interface Applied {
 }
 
 type IsRecorded = (claim: Claim) => boolean;
+
+interface Situation {
+  readonly isRecorded: IsRecorded;
+  readonly atStart: boolean;
+  /** The policies and groups whose removal could give access. */
+  readonly denying: ReadonlySet<string>;
+}
 
 interface Step {
   readonly statement: Statement;
@@ -65,21 +73,23 @@ async function readRecord(
 }
 
 /** Returns why a statement that does not hold is left so. */
-function reasonToLeave(statement: Statement, isRecorded: IsRecorded, atStart: boolean): string | undefined {
+function reasonToLeave(statement: Statement, { isRecorded, atStart, denying }: Situation): string | undefined {
   const { removes, overwrites, isCredential, mistake } = statement;
   // A file that gives a key to another user has a mistake, and revives nothing.
   if (isCredential && isRecorded(statement) && (atStart || !mistake)) {
     return 'It was revoked, so change it in the file or remove it there.';
   }
-  // An item that no file has put into the list may be a policy that denies.
-  const removesForeign = removes !== undefined && isRecorded(removes.list) && !isRecorded(removes.item);
+  // An item that no file has put into the list stays until the list is edited, and for good if it denies.
+  const isForeign = removes !== undefined && isRecorded(removes.list) && !isRecorded(removes.item);
+  const removesForeign = isForeign && (isRecorded(removes.items) || denying.has(statement.aspect));
+  const isRepeated = !isForeign && isRecorded(statement);
   const overwritesForeign = overwrites !== undefined && !isRecorded(overwrites);
-  const isUndone = isRecorded(statement) || removesForeign || overwritesForeign;
+  const isUndone = isRepeated || removesForeign || overwritesForeign;
   return atStart && isUndone ? 'The pool was changed by other means, which only "ostraka apply" overrides.' : undefined;
 }
 
 /** Decides what is done, what is left, and what the pool would refuse. */
-function decide({ statements, existing }: Plan, isRecorded: IsRecorded, atStart: boolean) {
+function decide({ statements, existing }: Plan, situation: Situation) {
   const steps: Step[] = [];
   const skipped: Omission[] = [];
   const mistakes: Mistake[] = [];
@@ -88,14 +98,14 @@ function decide({ statements, existing }: Plan, isRecorded: IsRecorded, atStart:
   for (const statement of statements) {
     const { subject, line, needs = [], mistake } = statement;
     if (absent.has(subject)) continue;
-    const holds = statement.holds === 'if-recorded' ? isRecorded(statement) : statement.holds;
+    const holds = statement.holds === 'if-recorded' ? situation.isRecorded(statement) : statement.holds;
     if (holds) {
       steps.push({ statement, holds });
       continue;
     }
 
     const lacking = needs.find((each) => absent.has(each));
-    const reason = lacking === undefined ? reasonToLeave(statement, isRecorded, atStart) : `It needs the ${lacking}.`;
+    const reason = lacking === undefined ? reasonToLeave(statement, situation) : `It needs the ${lacking}.`;
     if (reason !== undefined) {
       skipped.push({ ...changeOf(statement), reason });
       if (statement.aspect === EXISTENCE && !statement.exists) absent.add(subject);
@@ -154,7 +164,9 @@ export async function applyConfig(
   const plan = await planOf(client, config.sections, coversCluster);
   const startFile = { subject: 'server', aspect: 'file', value: pathOfFile(config.file) };
   const isRecorded = await readRecord(client, plan, startFile, atStart);
-  const { steps, skipped, mistakes } = decide(plan, isRecorded, atStart);
+  const removesItems = plan.statements.some(({ removes }) => removes !== undefined);
+  const denying = atStart && removesItems ? await denyingSubjects(client) : new Set<string>();
+  const { steps, skipped, mistakes } = decide(plan, { isRecorded, atStart, denying });
   refuseMistakes(output, config.file, mistakes);
 
   const applied: Applied = { changes: [], skipped, failed: [], warnings: [] };

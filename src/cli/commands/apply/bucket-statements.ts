@@ -7,7 +7,7 @@ import { PUBLIC_BLOCKS } from '../../../frontend/s3/access/bucket-rules.js';
 import { filterOf, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { present } from '../../shared/values.js';
 import type { WantedBucket } from './config-file.js';
-import { comparing, EXISTENCE, subjectOf, type Statement, meaningOf } from './statement.js';
+import { comparing, EXISTENCE, subjectOf, type Statement, meaningOf, omitting } from './statement.js';
 import type { Located } from './yaml-file.js';
 
 type Stored = AnswerOf<'bucket-show'> | undefined;
@@ -110,12 +110,14 @@ function accessParts(
 /** Returns the fields that keep a rule from deleting more. */
 function restraintsOf(rule: Rule): string[] {
   const { prefix, tags, above, below } = filterOf(rule);
+  const older = rule.NoncurrentVersionExpiration;
   return present(
     prefix !== '' && 'prefix',
     tags.length > 0 && 'tag',
     above !== undefined && 'larger-than',
     below !== undefined && 'smaller-than',
-    rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions !== undefined && 'keep-noncurrent',
+    older?.NewerNoncurrentVersions !== undefined && 'keep-noncurrent',
+    older?.NoncurrentDays !== undefined && 'expire-noncurrent',
   );
 }
 
@@ -123,10 +125,17 @@ function mistakeOfRule(rule: Rule, stored: Rule | null, classes: readonly string
   const moves = [...(rule.Transitions ?? []), ...(rule.NoncurrentVersionTransitions ?? [])];
   const unknown = moves.find(({ StorageClass }) => !classes.includes(StorageClass));
   if (unknown !== undefined) return `the pool has no storage class "${unknown.StorageClass}"`;
-  const omitted = restraintsOf(stored ?? rule).filter((field) => !restraintsOf(rule).includes(field));
+  const kept = restraintsOf(rule);
+  // A rule that removes no versions needs no limits on that.
+  if (rule.NoncurrentVersionExpiration === undefined) kept.push('keep-noncurrent', 'expire-noncurrent');
+  const omitted = restraintsOf(stored ?? rule).filter((field) => !kept.includes(field));
   if (omitted.length === 0) return false;
   return `the rule would lose its ${omitted.join(' and ')}. If you mean that, set it to none and add another`;
 }
+
+/** Clients that add a rule write the filters of the others back in a form of their own. */
+const comparable = (rule: Rule | null): string =>
+  JSON.stringify(rule && { ...rule, Prefix: undefined, Filter: filterOf(rule) });
 
 async function lifecycleParts(
   { client, classes }: BucketContext,
@@ -141,10 +150,10 @@ async function lifecycleParts(
     const keptStatus = wanted?.namesStatus === false ? stored?.Status : undefined;
     const rule = wanted && { ...wanted.rule, Status: keptStatus ?? wanted.rule.Status };
     const aspect = `rule ${id}`;
-    const earlier = { subject: subjectOf('bucket', bucket), aspect, value: meaningOf(JSON.stringify(stored)) };
+    const earlier = { subject: subjectOf('bucket', bucket), aspect, value: meaningOf(comparable(stored)) };
     const change = rule === null ? { remove: id } : { document: JSON.stringify({ Rules: [rule] }), merge: true };
     return {
-      ...comparing(JSON.stringify(rule), JSON.stringify(stored)),
+      ...comparing(comparable(rule), comparable(stored)),
       line,
       aspect,
       overwrites: stored !== null && rule?.Status === 'Enabled' ? earlier : undefined,
@@ -175,6 +184,9 @@ export async function bucketStatements(
   };
   const rules = await lifecycleParts(context, name, wanted, exists);
   const parts = [creation, ...lockParts(name, wanted, stored), ...accessParts(context, name, wanted, stored), ...rules];
+  for (const aspect of ['private', 'policy'] as const) {
+    if (wanted[aspect] === undefined) parts.push(omitting(aspect, line));
+  }
   if (owner !== undefined) {
     parts.push({
       ...owner,

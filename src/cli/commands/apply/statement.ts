@@ -37,8 +37,16 @@ export interface Statement extends Claim {
   readonly exists?: boolean;
   /** What the requests overwrite as a whole. A start leaves that alone unless a file has put it there. */
   readonly overwrites?: Claim | undefined;
-  /** It removes an item from a list. The claims are that a file has named this list, and that it had this item. */
-  readonly removes?: { readonly list: Claim; readonly item: Claim };
+  /**
+   * It removes an item from a list. The claims are that a file has named this list, that it had this item, and that it
+   * had the present items.
+   */
+  readonly removes?: { readonly list: Claim; readonly item: Claim; readonly items: Claim };
+}
+
+/** Records that the file lacks a field, so that a start takes its return for a change of the file. */
+export function omitting(aspect: string, line: number): Omit<Statement, 'subject'> {
+  return { aspect, line, value: 'omitted', action: '', holds: true, requests: [] };
 }
 
 export const subjectOf = (kind: 'policy' | 'group' | 'user' | 'key' | 'bucket', name: string): string =>

@@ -252,6 +252,7 @@ only if --expires is given.`,
   }).action(async ({ output, ask }, { access_key: id, grace, expires }) => {
     const made = await ask({ verb: 'key-rotate', id, graceSeconds: grace, expires });
     printNewKey(output, made);
+    output.warnings(made.warnings ?? []);
     output.remark(`The old key ${id} ${validity(made.old_key)}.`);
   }),
   switchKey('disable', 'refuse an access key, with its session tokens and presigned URLs'),

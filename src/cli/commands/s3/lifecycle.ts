@@ -1,4 +1,5 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
+import { isDeepStrictEqual } from 'node:util';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { refuse, ignoreFailure } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
@@ -64,7 +65,7 @@ export const lifecycle = noun('lifecycle', 'expire objects, or change their stor
     },
     help: `
 With RULE, the options describe one rule, which is added or replaces the rule of
-that name. It keeps that rule's filters and --keep-noncurrent unless you name
+that name. It keeps that rule's filters, limits and pause unless you name
 them. Each further --prefix gets a rule of its own, named RULE-PREFIX.
 
 With --file, all rules are replaced by a document in the JSON of
@@ -201,6 +202,10 @@ function replacing(rules: readonly Rule[], id: string, given: RuleArguments): Ch
   const protections: (keyof RuleArguments)[] = ['prefix', 'tag', 'largerThan', 'smallerThan'];
   // Alone, that option removes versions.
   if (given.expireNoncurrent !== undefined) protections.push('keepNoncurrent');
+  if (given.keepNoncurrent !== undefined) protections.push('expireNoncurrent');
+  // A command that repeats a disabled rule can only mean to enable it.
+  const asDisabled = ruleOf(id, { ...given, disabled: true });
+  if (!isDeepStrictEqual(optionsOf(old), optionsOf(asDisabled))) protections.push('disabled');
   const { options, warnings } = replacedOptions(optionsOf(old), given, protections, 'ostraka lifecycle change');
   return merging(withTagsOf(old, ruleOf(id, options)), warnings);
 }

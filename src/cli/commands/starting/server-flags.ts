@@ -92,7 +92,10 @@ export function withVariables(given: ServerFlags, env: NodeJS.ProcessEnv): { fla
   }
 
   const browser = env.MINIO_BROWSER?.trim() ?? '';
-  if (browser !== '' && !parseSwitch(browser, 'MINIO_BROWSER')) flags.console = 'off';
+  if (browser !== '' && !parseSwitch(browser, 'MINIO_BROWSER')) {
+    flags.console = 'off';
+    if ((given.console ?? 'off') !== 'off') warnings.push('--console is ignored, because MINIO_BROWSER is off.');
+  }
   return { flags: flags as ServerFlags, warnings };
 }
 

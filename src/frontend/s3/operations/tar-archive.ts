@@ -1,11 +1,12 @@
 /** Lists the entries of a tar archive that is in memory. It is loaded on demand. */
-import type { Buffer } from 'node:buffer';
+import { Buffer } from 'node:buffer';
 import { Parser } from 'tar/parse';
 import type { ReadEntry } from 'tar/read-entry';
 import type { Clock } from '../../../base/async/clock.js';
 import { KiB } from '../../../base/limits.js';
 
 const PARSE_STEP_BYTES = 256 * KiB;
+const BLOCK_BYTES = 512;
 
 export interface Entry {
   readonly path: string;
@@ -27,6 +28,11 @@ export async function readTar(
     if (/^\d+ (minio|GNU\.sparse)\./m.test(records)) {
       faults.push('an entry is sparse, or has a version or metadata of its own');
     }
+    // The parser would skip such a record, and use a shortened name.
+    const [record, length] = /(?:^|(?<=\n))(\d+) path=[^\n]*\n/.exec(records) ?? [];
+    if (record !== undefined && Buffer.byteLength(record) !== Number(length)) {
+      faults.push('a name has a line feed, or is not in UTF-8');
+    }
   });
   parser.on('entry', (entry: ReadEntry) => {
     const pieces: Buffer[] = [];
@@ -38,5 +44,6 @@ export async function readTar(
     await clock.yield();
   }
   parser.end();
+  if (archive.length % BLOCK_BYTES !== 0) faults.push('it ends inside a block');
   return { entries, fault: faults[0] };
 }

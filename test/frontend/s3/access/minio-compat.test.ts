@@ -236,6 +236,8 @@ t.test('a snowball upload', async (t) => {
   const limited = await minio.user('packer', 'read-write', deny('s3:*', { Resource: 'arn:aws:s3:::photos/no/*' }));
   t.equal(await codeOf(send(limited, archive, 'no')), 'AccessDenied');
   t.equal(await codeOf(send(admin, archive.subarray(0, 300_000), 'no')), 'InvalidRequest');
+  t.equal(await codeOf(send(admin, archive.subarray(0, 1600), 'no')), 'InvalidRequest');
+  t.equal(await codeOf(send(admin, await tarOf('bills', '--transform=s/mai/\n/'), 'no')), 'InvalidRequest');
   t.equal(await codeOf(send(admin, await tarOf('bills', 'link'), 'no')), 'InvalidRequest');
   t.equal(await codeOf(send(admin, gzipSync(archive).subarray(0, 99), 'no')), 'InvalidRequest');
   t.equal(await codeOf(send(admin, gzipSync(Buffer.alloc(70e6)), 'no')), 'EntityTooLarge');
