@@ -278,5 +278,6 @@ await t.test('a rule keeps its age, and is known in the form of another client',
   const document = JSON.stringify({ Rules: [{ ...rules[0], Filter: { Prefix: '' } }] });
   await socket.request({ verb: 'lifecycle-set', bucket: 'aged', document });
   t.same(await start('expire-noncurrent: 90d'), ['set the lifecycle rule "old"']);
-  await t.rejects(start('keep-noncurrent: 2'), /lose its expire-noncurrent/);
+  await t.rejects(start('keep-noncurrent: 2'), /has a mistake/);
+  t.match(printed, 'lose its expire-noncurrent');
 });

@@ -40,8 +40,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a restart revives the revoked root key',
     file: 'src/admin/accounts/root.ts',
-    fixed: 'const wasMade = ',
-    broken: 'const wasMade = key?.disabled !== true && ',
+    fixed: 'const revocation = ',
+    broken: 'await accounts.edit((edit) => edit.changeKey(name, { disabled: false })); const revocation = ',
     seed: 364,
     action: 'revoke the root key of a server',
     finding: /the revoked key works after a restart/,

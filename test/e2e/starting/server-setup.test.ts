@@ -36,7 +36,7 @@ t.test('the server of the Kubernetes guide is ready only with its keys and bucke
   const pod = join(server.place.root, 'pod');
   const [text = ''] = await codeBlocks('docs/start/kubernetes.md', 'The manifest', 'yaml');
   const documents = parseAllDocuments(text.replace(/ \/(config\/|secrets\/|(?=data\d))/g, ` ${pod}/`));
-  const [{ data }, , { spec }] = documents.map((document): unknown => document.toJS()) as Manifest;
+  const [{ data }, , { spec }] = documents.map((document) => document.toJS() as unknown) as Manifest;
   const [{ args, env, readinessProbe }] = spec.template.spec.containers;
   await mkdir(pod);
   await writeFile(join(pod, 'ostraka.yaml'), data['ostraka.yaml']);

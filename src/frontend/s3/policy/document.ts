@@ -18,9 +18,7 @@ import { matchesShortText, parseWildcards } from './wildcards.js';
 export { PolicyError };
 
 export type PolicyUse =
-  | { readonly kind: 'identity' }
-  | { readonly kind: 'session' }
-  | { readonly kind: 'bucket'; readonly bucket: string };
+  { readonly kind: 'identity' } | { readonly kind: 'session' } | { readonly kind: 'bucket'; readonly bucket: string };
 
 export interface Statement {
   readonly effect: 'Allow' | 'Deny';
