@@ -7,7 +7,7 @@ import { text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { encodeSetting, jsonSetting, rootKeysKey } from '../../metadata/index/schema/pool-rows.js';
-import type { Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
+import type { AccessKey, Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
 import { checkOperator, type OperatorAccount } from '../access/operator-account.js';
 import { replaceSecret } from './keys.js';
 import { changeUser } from './users.js';
@@ -20,6 +20,10 @@ const ROOT_KEYS_MAX = 100;
 function isRevoked(accounts: AccountView, id: string): boolean {
   const key = accounts.accessKey(id);
   return key === undefined || key.disabled || key.expiresSeconds !== undefined;
+}
+
+function otherRootKeys(accounts: AccountView, name: string): AccessKey[] {
+  return accounts.accessKeys().filter(({ id, user, disabled }) => user === ROOT_USER && id !== name && !disabled);
 }
 
 /** Says how the operator has revoked the root key, if so. */
@@ -65,10 +69,7 @@ export async function setRoot(
     const known = (await jsonSetting(index, rootKeysKey(), v.array(text))) ?? [];
     const all = [...new Set([name, previous ?? name, ...known])].slice(0, ROOT_KEYS_MAX);
     // A restore of the accounts may have brought the root key of another server, which nothing marks as such.
-    const strangers =
-      known.length > 0 || previous !== undefined
-        ? []
-        : accounts.accessKeys().filter(({ id, user, disabled }) => user === ROOT_USER && id !== name && !disabled);
+    const strangers = known.length > 0 || previous !== undefined ? [] : otherRootKeys(accounts, name);
     if (strangers.length > 0) {
       await accounts.edit((edit) => strangers.forEach(({ id }) => edit.changeKey(id, { disabled: true })));
     }
@@ -109,9 +110,7 @@ export async function setRoot(
       ({ id }) =>
         `the earlier key "${id}" of the user "${ROOT_USER}" is disabled. If it is needed, run "ostraka key enable".`,
     );
-    const others = accounts
-      .accessKeys()
-      .filter(({ id, user, disabled }) => user === ROOT_USER && id !== name && !disabled);
+    const others = otherRootKeys(accounts, name);
     if (!wasMade && others.length > 0) {
       const ids = others.map(({ id }) => id).join(', ');
       warnings.push(`the user "${ROOT_USER}" keeps its other keys: ${ids}. "ostraka key delete" revokes them.`);

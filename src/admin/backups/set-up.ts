@@ -190,6 +190,17 @@ async function changed(host: Host, old: Backup, request: Parsed<typeof setFields
   };
 }
 
+const AUDITED_SETTINGS = [
+  'paths',
+  'every',
+  'keep',
+  'limit',
+  'accounts',
+  'expireOthers',
+  'parity',
+  'verifyEvery',
+] as const;
+
 export const setUpOperations = [
   operation({
     name: 'backup-header',
@@ -259,20 +270,7 @@ export const setUpOperations = [
       recovery: v.optional(recoverySchema),
     }),
     audit: {
-      fields: [
-        'name',
-        'address',
-        'path',
-        'paths',
-        'every',
-        'keep',
-        'limit',
-        'accounts',
-        'expireOthers',
-        'parity',
-        'verifyEvery',
-        'replace',
-      ],
+      fields: ['name', 'address', 'path', ...AUDITED_SETTINGS, 'replace'],
     },
     async run(host, request, { connection }) {
       const { backups } = host;
@@ -326,18 +324,7 @@ export const setUpOperations = [
     route: { definition: 'existing' },
     answer: v.object({ ...backupReportSchema.entries, warnings: texts }),
     audit: {
-      fields: [
-        'name',
-        'address',
-        'paths',
-        'every',
-        'keep',
-        'limit',
-        'accounts',
-        'expireOthers',
-        'parity',
-        'verifyEvery',
-      ],
+      fields: ['name', 'address', ...AUDITED_SETTINGS],
     },
     async run(host, request, { connection }) {
       const { backups } = host;
