@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include <memory>
+#include <mutex>
 #include <system_error>
 #include <thread>
 
@@ -16,6 +17,8 @@ struct Job {
   std::function<Outcome()> work;
   Outcome outcome;
   napi_deferred deferred = nullptr;
+  // When the environment ends, Node frees `done` even if the thread still has a share of it. `forget` runs just before.
+  std::mutex doneMutex;
   napi_threadsafe_function done = nullptr;
 };
 
@@ -39,7 +42,12 @@ void settle(napi_env env, napi_value, void* context, void*) {
   napi_resolve_deferred(env, job->deferred, describe(env, job->outcome));
 }
 
-void forget(napi_env, void* context, void*) { delete static_cast<JobHolder*>(context); }
+void forget(napi_env, void* context, void*) {
+  const std::unique_ptr<JobHolder> holder(static_cast<JobHolder*>(context));
+  Job& job = **holder;
+  const std::lock_guard lock(job.doneMutex);
+  job.done = nullptr;
+}
 
 }  // namespace
 
@@ -58,6 +66,8 @@ napi_value runInThread(napi_env env, std::function<Outcome()> work, bool keepsAl
   if (!keepsAlive) napi_unref_threadsafe_function(env, job->done);
   napi_create_promise(env, &job->deferred, &promise);
   const auto finish = [job] {
+    const std::lock_guard lock(job->doneMutex);
+    if (job->done == nullptr) return;
     // napi_closing: the environment has ended and taken this thread's share of the function with it.
     if (napi_call_threadsafe_function(job->done, nullptr, napi_tsfn_nonblocking) == napi_closing) return;
     napi_release_threadsafe_function(job->done, napi_tsfn_release);

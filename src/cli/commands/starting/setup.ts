@@ -46,6 +46,7 @@ async function succeeds(output: Output, { words, input }: Command): Promise<bool
   });
   child.stdin?.on('error', () => undefined).end(input);
   const ending = await once(child, 'exit').catch((thrown: unknown) => output.error(asOperatingError(thrown, { path })));
+  if (child.signalCode !== null) output.warning(`the command was ended by ${child.signalCode}.`);
   return ending?.[0] === 0;
 }
 
