@@ -53,6 +53,7 @@
         "exports/addon.cc",
         "exports/codec-exports.cc",
         "exports/content-exports.cc",
+        "exports/entry-exports.cc",
         "exports/environment.cc",
         "exports/process-exports.cc",
         "exports/stripe-exports.cc",

@@ -4,6 +4,7 @@
 #include "exports/arguments.h"
 #include "exports/codec-exports.h"
 #include "exports/content-exports.h"
+#include "exports/entry-exports.h"
 #include "exports/environment.h"
 #include "exports/process-exports.h"
 #include "exports/stripe-exports.h"
@@ -454,6 +455,17 @@ void define(napi_env env, napi_value exports) {
       method<takeHugePagesFor>("takeHugePages"),
       method<removePages>("removePages"),
       method<endWithParent>("endWithParent"),
+      method<openEntry>("openEntry"),
+      method<makeEntry>("makeEntry"),
+      method<linkEntry>("linkEntry"),
+      method<moveEntry>("moveEntry"),
+      method<removeEntry>("removeEntry"),
+      method<entryMode>("entryMode"),
+      method<setEntryOwner>("setEntryOwner"),
+      method<setEntryMode>("setEntryMode"),
+      method<setEntryTimes>("setEntryTimes"),
+      method<setEntryXattr>("setEntryXattr"),
+      method<lockDescriptor>("lockDescriptor"),
       {"busyWord", nullptr, nullptr, nullptr, nullptr, word, napi_enumerable, nullptr},
   };
   check(napi_define_properties(env, exports, std::size(properties), properties));

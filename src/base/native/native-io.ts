@@ -9,6 +9,7 @@
  */
 import { builtPath, loadNative } from './load-native.js';
 import type { NativeChunks, NativeMessages } from './native-chunks.js';
+import type { NativeEntries } from './native-entries.js';
 import type { NativeMd5 } from './native-md5.js';
 import type { NativeWorkers } from './native-workers.js';
 
@@ -22,7 +23,7 @@ export type Status = number;
 /** A record table has one row of this many numbers for each shard record. */
 export const RECORD_COLUMNS = 5;
 
-export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, NativeWorkers {
+export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, NativeMessages, NativeWorkers {
   // ── Erasure code and checksums: synchronous, pure
 
   /**
