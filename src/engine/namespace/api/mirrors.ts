@@ -33,6 +33,18 @@ export interface Outgoing {
   ): Promise<{ readonly count: number; readonly bytes: number }>;
   /** Tells whether the changes would have a `share`. It reads their metadata up to the first. */
   sharesData?(signal: AbortSignal): Promise<boolean>;
+  /** Works like `changes`, but gives each name a `node` of its own, and leaves out older versions. */
+  browse?(scope: BrowseScope): AsyncGenerator<readonly Change[], void, undefined>;
+  /** Tells whether a directory may get more entries after the changes have gone on outside it. */
+  revisits?(id: NodeId): boolean;
+}
+
+export interface BrowseScope {
+  readonly withContent: boolean;
+  /** Tells whether a directory's entries are wanted. Without content, the caller has had the directory's `node`. */
+  readonly enters: (id: NodeId, depth: number) => boolean;
+  /** The sender may leave out the names of the top directory up to this one. */
+  readonly after?: string | undefined;
 }
 
 /** Reads a range of a file, which has no hole there. Resolves with undefined if the bytes cannot be read. */
@@ -71,8 +83,9 @@ export interface SendOptions {
   readonly missing?: MissingFiles | undefined;
   /** A directory. Without a base it may be a file too, and the tree is then its directory with that entry alone. */
   readonly path: readonly string[];
-  /** Only these paths below `path` are sent. Each must exist. */
+  /** Only these paths below `path` are sent. Each must exist, unless `skipsAbsent` is set. */
   readonly included?: Included;
+  readonly skipsAbsent?: boolean | undefined;
 }
 
 export interface ReceiveOptions {
