@@ -3,6 +3,7 @@
  * takes no snapshot before the destination has answered, so an absent destination costs the pool nothing but the base.
  */
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import { type MissingFiles, NO_FILES } from '../../engine/namespace/api/missing-files.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import { isPresent, presentFiles } from '../../engine/namespace/api/present-files.js';
@@ -32,6 +33,9 @@ const SMALLER_SHARE = 0.9;
  * tree.
  */
 const COPIES_MAX = 3;
+
+/** The logs and alerts of an encrypted pool conceal what is in quotes. */
+const quoted = (paths: readonly string[]): string => paths.map((path) => `"${path}"`).join(', ');
 
 export class BackupRun {
   readonly #notes = new Set<string>();
@@ -107,9 +111,8 @@ export class BackupRun {
 
   async #result({ name, created }: Snapshot, isFull: boolean, resumed: boolean): Promise<RunResult> {
     const { backup } = this;
-    const { damage, missing, risks = [] } = backup;
-    const lacks = incompleteOf(backup.path, [missing]);
-    if (damage?.newest === true && lacks.incomplete === undefined) {
+    const { damage, missing, absentPaths, risks = [] } = backup;
+    if (damage?.newest === true && !missing?.count) {
       refuse(
         'EBADMSG',
         'the destination does not return the copy that it has accepted',
@@ -122,8 +125,11 @@ export class BackupRun {
     }
     for (const { message } of risks) this.#notes.add(message);
 
-    const lastFailure =
-      damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
+    const gaps: string[] = [];
+    if (damage?.newest === true) gaps.push(damageText(damage));
+    if (absentPaths !== undefined) gaps.push(`the pool has no directory ${quoted(absentPaths)} any more`);
+    const at = this.site.clock.now().seconds;
+    const lastFailure = gaps.length > 0 ? { at, code: INCOMPLETE, message: gaps.join(', and ') } : undefined;
     await this.#verification.update({ lastFailure, checkFailed: undefined });
     return {
       snapshot: name,
@@ -132,7 +138,8 @@ export class BackupRun {
       is_full: isFull,
       resumed,
       bucket_map: this.#mapMark,
-      ...lacks,
+      ...incompleteOf(backup.path, [missing], absentPaths),
+      ...(absentPaths && { absent_paths: absentPaths }),
       expired_points: this.#expired,
       repaired_objects: this.#repaired,
       notes: [...this.#notes],
@@ -174,6 +181,7 @@ export class BackupRun {
       snapshot,
       path: stored(backup.path),
       included: backup.included?.map(stored),
+      skipsAbsent: true,
       since: base?.snapshot,
       missing: this.#missingOf(base),
     });
@@ -250,7 +258,9 @@ export class BackupRun {
     isResumed = false,
   ): Promise<{ kept: KeptState | undefined; isFull: boolean; unreadable: number }> {
     const { site, backup, destination, work } = this;
-    await this.#checkPaths(snapshot);
+    const absent = await this.#absentPaths(snapshot);
+    const included = backup.included?.filter((rest) => !absent.includes(shown([...backup.path, ...rest])));
+    for (const warning of await spellingWarnings(site, backup)) this.#notes.add(warning);
     // The directory may have been replaced since the base.
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
@@ -263,7 +273,7 @@ export class BackupRun {
 
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
-    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot);
+    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot) || absent.length > 0;
     if (keepsAll && (await destination.canKeepAll?.()) === false) {
       this.#notes.add(
         'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
@@ -272,12 +282,13 @@ export class BackupRun {
 
     const delivery: Delivery = {
       transfer,
+      paths: included && chosenPaths({ path: backup.path, included }).map(shown),
       force: work.force,
       isReturn,
       keepsAll,
       expiresOthers: backup.expiresOthers,
       accounts: backup.accounts ? await this.#accounts() : undefined,
-      definitions: await definitionsFor(site, this.backup, snapshot, this.#notes),
+      definitions: await definitionsFor(site, { ...this.backup, included }, snapshot, this.#notes),
       keep: keepsAll ? undefined : backup.keep,
     };
     const sentBefore = destination.sentBytes;
@@ -311,22 +322,30 @@ export class BackupRun {
     if (missing.count > Math.max(outgoing.missing.count, this.#missingOf(base).count)) {
       await this.#verification.update({ suspects: this.backup.suspects ?? [] });
     }
-    this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
+    const absentPaths = absent.length > 0 ? absent : undefined;
+    const copy = { state: transfer.target.id, report, missing, absentPaths, sources };
+    this.#repaired += await this.#verification.afterRun(copy);
     // Nothing can continue from the present files, so the base stays.
     if (!isPresent(snapshot)) await this.#dropExcept(snapshot);
     await this.#expire(delivery);
     return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
   }
 
-  async #checkPaths(snapshot: Snapshot): Promise<void> {
+  /** Returns the directories of the backup that the snapshot lacks. @throws OperatingError if it lacks all */
+  async #absentPaths(snapshot: Snapshot): Promise<string[]> {
     const { site, backup } = this;
-    const hint = 'Give the present directories to "ostraka backup set --path".';
-    for (const path of chosenPaths(backup)) {
-      const row = await rowAt(stateAt(site, snapshot), stored(path));
-      if (row === undefined) refuse('ENOENT', `the pool has no ${shown(path)} any more`, hint);
-      if (!isDirectory(row.mode)) refuse('ENOTDIR', `${shown(path)} is not a directory any more`, hint);
+    const paths = chosenPaths(backup);
+    const absent: string[] = [];
+    for (const path of paths) {
+      const row = await rowAt(stateAt(site, snapshot), stored(path)).catch(ignoreCodes('ENOTDIR'));
+      if (row !== undefined && isDirectory(row.mode)) continue;
+      absent.push(shown(path));
+      if (absent.length < paths.length) continue;
+      const hint = 'Give the present directories to "ostraka backup set --path".';
+      if (row !== undefined) refuse('ENOTDIR', `"${shown(path)}" is not a directory any more`, hint);
+      refuse('ENOENT', `the pool has no ${quoted(absent)} any more`, hint);
     }
-    for (const warning of await spellingWarnings(site, backup)) this.#notes.add(warning);
+    return absent;
   }
 
   /** Lost secrets must not hold up the files. */

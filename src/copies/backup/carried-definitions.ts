@@ -21,7 +21,7 @@ import { TARGETS_MAX } from '../../engine/objects/outbox/limits.js';
 import { barriersAbove, readSettings } from '../../engine/history/mirrors/tree-settings.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
-import { type Included, isIncluded } from '../../engine/namespace/api/included-paths.js';
+import { type Included, INCLUDED_PATHS_MAX, isIncluded } from '../../engine/namespace/api/included-paths.js';
 import type { Backup } from './definitions.js';
 import { type Site, stored } from './site.js';
 import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './part-record.js';
@@ -50,6 +50,8 @@ const carriedSchema = v.object({
   /** The id of the pool in which the state arose, and the path of the tree there. */
   pool: text,
   path: texts,
+  /** The tree has only these directories. */
+  included: v.optional(v.pipe(v.array(texts), v.maxLength(INCLUDED_PATHS_MAX))),
   /** That of the tree's directory, which a full restore keeps. */
   identity: text,
   barriers: barriersSchema,
@@ -120,6 +122,7 @@ export async function exportDefinitions(
     version: 1,
     pool: site.id,
     path: [...path],
+    included,
     identity: identityOf((await rowAt(state, stored(path))) ?? { btime: undefined }),
     blocksPublicAccess: site.blocksPublicAccess?.() === true,
     deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),

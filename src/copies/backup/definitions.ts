@@ -75,6 +75,8 @@ const backupSchema = v.looseObject({
   lastState: v.optional(text),
   lastRunSeconds: v.optional(count),
   missing: v.optional(missingFilesSchema),
+  /** The directories of the backup that the pool lacked in that state. */
+  absentPaths: v.optional(texts),
   damage: v.optional(damageSchema),
   risks: v.optional(v.array(riskSchema)),
   findings: v.optional(findingsSchema),

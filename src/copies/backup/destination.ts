@@ -22,6 +22,8 @@ export interface DestinationOptions extends Work {
 
 export interface Delivery {
   readonly transfer: Transfer;
+  /** The directories that the tree holds, if the backup has several. */
+  readonly paths?: string[] | undefined;
   readonly accounts: Buffer | undefined;
   /** What the pool defines outside the tree's rows, such as quotas and classes. */
   readonly definitions?: Buffer | undefined;
@@ -30,7 +32,7 @@ export interface Delivery {
   readonly force: boolean;
   /** Without it, nothing expires. */
   readonly keep: Schedule | undefined;
-  /** The source may be out of date, so a destination that has counts of its own must not apply them (I14). */
+  /** The source may be out of date (I14) or lack files, so a destination must not apply counts of its own. */
   readonly keepsAll?: boolean;
   readonly expiresOthers: boolean;
 }

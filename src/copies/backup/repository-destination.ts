@@ -59,7 +59,7 @@ export class RepositoryDestination implements Destination {
 
   async points(): Promise<PointReport[]> {
     const points = await this.repository.points();
-    return points.map(({ number, state, source, bytes, addedBytes, nodes }) => {
+    return points.map(({ number, state, source, paths, bytes, addedBytes, nodes }) => {
       return {
         point: String(number),
         state: state.id,
@@ -68,6 +68,7 @@ export class RepositoryDestination implements Destination {
         added_bytes: addedBytes,
         files: nodes,
         pool: source,
+        paths,
       };
     });
   }
@@ -79,8 +80,8 @@ export class RepositoryDestination implements Destination {
     return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
   }
 
-  async incoming({ transfer, accounts, definitions }: Delivery): Promise<Incoming<Delivered>> {
-    const incoming = await this.repository.incoming(transfer, { accounts, definitions });
+  async incoming({ transfer, accounts, definitions, paths }: Delivery): Promise<Incoming<Delivered>> {
+    const incoming = await this.repository.incoming(transfer, { accounts, definitions, paths });
     return {
       position: incoming.position,
       copiesData: incoming.copiesData,

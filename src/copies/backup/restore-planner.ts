@@ -23,17 +23,18 @@ import { type Carried, parseDefinitions, stateAt } from './carried-definitions.j
 import { type Definer, RestoredDefinitions } from './restored-definitions.js';
 import { shown, type Site, stored } from './site.js';
 import type { Download } from './destination.js';
+import { barriersInBackup, originOf } from './point-paths.js';
 
 /** A report has room for this many notes. */
 const NOTES_MAX = 200;
-/** Stands for directories whose permissions are not known. */
-const UNKNOWN = [''];
 
 export interface PlanOptions {
   readonly into: readonly string[];
   /** A directory or a file within the point's tree. */
   readonly path: readonly string[];
   readonly included?: Included;
+  /** The whole point is restored, one of its directories at a time. */
+  readonly isOneOfAll?: boolean;
   readonly accounts: boolean;
   /** Everything comes back as it was, wherever it goes. */
   readonly exact: boolean;
@@ -55,12 +56,9 @@ export class RestorePlanner {
   ) {
     const { into, path, included, exact } = options;
     this.#carried = parseDefinitions(download.definitions?.toString());
-    this.#origin =
-      this.#carried === undefined
-        ? download.outgoing.transfer.path.split('/').filter((name) => name !== '')
-        : [...this.#carried.path, ...path];
+    this.#origin = originOf(download, this.#carried, path);
     this.#isInPlace = shown(into).normalize() === shown(this.#origin).normalize();
-    const isPart = path.length > 0 || included !== undefined;
+    const isPart = options.isOneOfAll !== true && (path.length > 0 || included !== undefined);
     this.isCopy = !exact && (isPart || (into.length > 0 && !this.#isInPlace));
   }
 
@@ -183,10 +181,9 @@ export class RestorePlanner {
     const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
     const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessText(live, top) : undefined;
     const present = await barriersAbove(live, stored(options.into));
-    const abovePoint = this.#carried?.barriers ?? (this.#origin.length - options.path.length > 1 ? UNKNOWN : []);
-    const withinPoint = download.barriers ?? (options.path.length > 0 ? UNKNOWN : []);
+    const inBackup = barriersInBackup(download, this.#carried, options.path);
     const aboveOriginals = hasOriginals ? await barriersAbove(live, stored(this.#origin)) : [];
-    const barriers = [...abovePoint, ...withinPoint, ...aboveOriginals].filter((barrier) => !present.includes(barrier));
+    const barriers = [...inBackup, ...aboveOriginals].filter((barrier) => !present.includes(barrier));
     if (barriers.includes('')) {
       this.#note(
         'The backup does not say who could enter the directories above these files, so they count as private.',

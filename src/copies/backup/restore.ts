@@ -3,9 +3,9 @@
  * repeated.
  */
 import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
-import { respell } from '../../base/values/spellings.js';
-import { choosePaths, chosenPaths } from '../../engine/namespace/api/included-paths.js';
+import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { chosenPaths, type Included } from '../../engine/namespace/api/included-paths.js';
+import { isDirectory } from '../../engine/namespace/api/modes.js';
 import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
 import { pump } from './transfer/pump.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
@@ -13,10 +13,11 @@ import { RestorePlanner, type PlanOptions } from './restore-planner.js';
 import { incompleteOf, type ReceiveResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Destination, Download } from './destination.js';
-import { parseDefinitions } from './carried-definitions.js';
+import { parseDefinitions, stateAt } from './carried-definitions.js';
 import { chooseParts, type OpenPart } from './choose-parts.js';
 import { joinedDownload } from './joined-download.js';
 import { partNotes } from './part-record.js';
+import { refuseSeveralPaths, spelledChoice } from './point-paths.js';
 
 export type RestoreOptions = PointChoice &
   PlanOptions & {
@@ -37,17 +38,7 @@ async function respelled(
   options: RestoreOptions,
   open: (path: readonly string[]) => Promise<Download>,
 ): Promise<RestoreOptions> {
-  const exists = async (path: readonly string[]): Promise<boolean> => {
-    const download = await open(path).catch(ignoreCodes('ENOENT', 'ENOTDIR'));
-    return download !== undefined;
-  };
-  const paths: string[][] = [];
-  for (const path of options.named ?? chosenPaths(options)) paths.push(await respell(path, exists));
-  const choice = choosePaths(paths);
-  const outer = chosenPaths(choice).map(shown);
-  for (const path of paths) {
-    if (!outer.includes(shown(path))) await open(path);
-  }
+  const choice = await spelledChoice(options.named ?? chosenPaths(options), open);
   return { ...options, ...choice };
 }
 
@@ -61,7 +52,11 @@ export async function restore(
   const point = await choosePoint(destination, typed);
   const options = await respelled(typed, (path) => destination.download(point, path, false));
   const download = await destination.download(point, options.path, options.accounts, options.included);
-  const result = await receive(site, download, point.at, options, work);
+  const separate = await separateDirectories(site, download, options);
+  const result =
+    separate === undefined
+      ? await receive(site, download, point.at, options, work)
+      : await receiveEach(site, (path) => destination.download(point, path, options.accounts), separate, options, work);
   const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
   const notes = cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path]));
   return { ...result, notes: [...result.notes, ...notes] };
@@ -79,13 +74,7 @@ export async function restoreCluster(
   work: Work,
 ): Promise<ReceiveResult> {
   await refuseMirror(site, typed.into);
-  if (typed.included !== undefined) {
-    refuse(
-      'ENOTSUP',
-      'the backup of a whole cluster restores one --path at a time',
-      'Restore each into a directory of its own.',
-    );
-  }
+  refuseSeveralPaths(typed.included);
   const parts = await chooseParts(open, own, typed);
   const options = await respelled(typed, (path) => joinedDownload(open, parts, stored(path), false, []));
   const notes = [...parts.notes];
@@ -93,6 +82,62 @@ export async function restoreCluster(
   const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));
   const result = await receive(site, download, oldestAt, options, work);
   return { ...result, notes: [...result.notes, ...notes] };
+}
+
+async function isOccupied(site: Site, path: readonly string[]): Promise<boolean> {
+  const row = await rowAt(stateAt(site), stored(path));
+  return row !== undefined && (row.size > 0 || !isDirectory(row.mode));
+}
+
+/** Returns the directories of a point with several, if they return to a common directory that has other files. */
+async function separateDirectories(site: Site, download: Download, options: RestoreOptions): Promise<Included> {
+  const { into } = options;
+  const { path = [], included } = parseDefinitions(download.definitions?.toString()) ?? {};
+  const isWhole = options.path.length === 0 && options.included === undefined;
+  if (included === undefined || !isWhole || shown(path) !== shown(into)) return undefined;
+  const isBegun = (await site.mirrors.at(stored(into))) !== undefined;
+  return !isBegun && (await isOccupied(site, into)) ? included : undefined;
+}
+
+/**
+ * It writes nothing if one of the directories has other files, and skips those that an earlier attempt has restored.
+ */
+async function receiveEach(
+  site: Site,
+  open: (path: readonly string[]) => Promise<Download>,
+  directories: NonNullable<Included>,
+  options: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
+  const hint = 'Restore into a new directory, and move the files from there.';
+  const pending: RestoreOptions[] = [];
+  for (const path of directories) {
+    const into = [...options.into, ...path];
+    await refuseMirror(site, into);
+    if (!(await isOccupied(site, into))) {
+      pending.push({ ...options, into, path, isOneOfAll: true });
+      continue;
+    }
+    const { outgoing } = await open(path);
+    const states = await site.states(into);
+    const isDone = states.some(({ state, isReceived }) => isReceived && state.id === outgoing.transfer.target.id);
+    if (!isDone) refuse('ENOTEMPTY', `${shown(into)} is not empty`, hint);
+  }
+
+  const results: ReceiveResult[] = [];
+  for (const part of pending) {
+    const download = await open(part.path);
+    results.push(await receive(site, download, download.outgoing.transfer.target.createdSeconds, part, work));
+  }
+  const last = results.at(-1) ?? refuse('ENOTEMPTY', 'an earlier restore of this point is complete', hint);
+  const gaps = results.flatMap(({ incomplete }) => incomplete ?? []);
+  const count = gaps.reduce((sum, gap) => sum + gap.count, 0);
+  return {
+    ...last,
+    ...(count > 0 && { incomplete: { count, paths: gaps.flatMap(({ paths }) => paths) } }),
+    into: shown(options.into),
+    notes: [...new Set(results.flatMap(({ notes }) => notes))],
+  };
 }
 
 async function receive(

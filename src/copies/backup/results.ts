@@ -11,6 +11,7 @@ export const pointReportSchema = v.object({
   added_bytes: v.nullable(count),
   files: v.nullable(count),
   pool: about('The id of the pool that has written it to a repository.', v.optional(v.nullable(text))),
+  paths: about('The directories of that pool which it holds. Only a repository knows them.', v.optional(texts)),
   damaged: about("Whether the backup's last check has found it incomplete.", v.optional(flag)),
 });
 export type PointReport = Infer<typeof pointReportSchema>;
@@ -72,6 +73,7 @@ export const runResultSchema = v.object({
   expired_points: count,
   repaired_objects: v.optional(count),
   incomplete,
+  absent_paths: about("The backup's directories that the pool lacks. `incomplete` has them too.", v.optional(texts)),
   notes,
 });
 export type RunResult = Infer<typeof runResultSchema>;

@@ -47,6 +47,10 @@ export interface Work {
 export const stored = (path: readonly string[]): string[] => path.map(storedName);
 export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
 
+/** Whether a path is one of the directories, or lies in one. All have the form of `shown`. */
+export const isAmong = (path: string, directories: readonly string[]): boolean =>
+  directories.some((each) => each === '/' || `${path}/`.startsWith(`${each}/`));
+
 export class Site implements SiteOptions {
   readonly pool: SiteOptions['pool'];
   readonly clock: Clock;

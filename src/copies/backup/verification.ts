@@ -1,10 +1,11 @@
 /** Checks a backup's destination, and records what was found. Only this file declares a copy good (I15). */
 import { GiB } from '../../base/limits.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { MissingFiles } from '../../engine/namespace/api/missing-files.js';
 import type { ReadRange } from '../../engine/namespace/api/mirrors.js';
 import type { Backup } from './definitions.js';
 import type { PointReport } from './results.js';
-import type { Site } from './site.js';
+import { isAmong, shown, type Site } from './site.js';
 import type { CheckRequest, DamagedPoint, Destination, Verdict } from './destination.js';
 
 /** The default period in which the runs read all of a backup back. */
@@ -19,6 +20,7 @@ export interface NewCopy {
   readonly report: NonNullable<Backup['lastGood']>;
   /** What it is known to lack. */
   readonly missing: MissingFiles;
+  readonly absentPaths: Backup['absentPaths'];
   /** Reads the states that the pool still has, by their ids. */
   readonly sources: ReadonlyMap<string, ReadRange>;
 }
@@ -101,7 +103,9 @@ export class Verification {
     const damaged = findings?.damaged.map(String) ?? [...new Set([...unread, ...found])];
     const isBad =
       state !== undefined && (newest === undefined || newestDamage !== undefined || unread.includes(newest.point));
-    const good = isBad ? this.#olderGood(points, damaged, findings !== undefined) : newest;
+    const { absentPaths } = copy ?? backup;
+    const isGood = !isBad && absentPaths === undefined;
+    const good = isGood ? newest : this.#olderGood(points, damaged, findings !== undefined);
     const damage = {
       at,
       newest: isBad,
@@ -118,6 +122,7 @@ export class Verification {
     }
     if (copy !== undefined) {
       changes.lastState = state;
+      changes.absentPaths = absentPaths;
       changes.lastRunSeconds = copy.report.at;
     }
     changes.findings = findings;
@@ -147,7 +152,9 @@ export class Verification {
   #olderGood(points: readonly PointReport[], damaged: readonly string[], knowsAll: boolean): PointReport | undefined {
     const isKnown = ({ pool, state }: PointReport): boolean =>
       knowsAll ? pool === this.site.id : state === this.backup.goodState && this.backup.lastGood !== undefined;
-    return points.findLast((each) => isKnown(each) && !damaged.includes(each.point));
+    const wanted = chosenPaths(this.backup).map(shown);
+    const holdsAll = ({ paths = wanted }: PointReport): boolean => wanted.every((path) => isAmong(path, paths));
+    return points.findLast((each) => isKnown(each) && holdsAll(each) && !damaged.includes(each.point));
   }
 
   #reportOf({ at, added_bytes: added }: PointReport): Backup['lastGood'] {

@@ -34,6 +34,7 @@ function columnsFor(ownPool: string | undefined): Column<PointReport>[] {
       ),
     },
     { header: 'Point', cell: ({ point }) => <span class="break">{point}</span> },
+    { header: 'Folders', cell: ({ paths }) => <span class="break">{paths?.join(', ') ?? 'Unknown'}</span> },
     { header: 'Items', align: 'right', cell: ({ files }) => (files === null ? 'Unknown' : formatCount(files)) },
     { header: 'Size', align: 'right', cell: ({ bytes }) => (bytes === null ? 'Unknown' : formatBytes(bytes)) },
   ];

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
 import type { Settings } from '../../../src/copies/backup/backup-service.js';
 import { restore, type RestoreOptions } from '../../../src/copies/backup/restore.js';
-import type { CheckResult } from '../../../src/copies/backup/results.js';
+import type { CheckResult, PointReport } from '../../../src/copies/backup/results.js';
 import { contentOf, ROOT, type Test, writeFile } from '../../engine/namespace/fixture.js';
 import { MemoryBucket } from './repository/memory-bucket.js';
 import { digestOf, noise, TestBackup } from './repository/support.js';
@@ -41,6 +41,13 @@ export async function unreadably(
 
 export const check = (machine: Machine, how = {}): Promise<CheckResult> =>
   machine.perform(undefined, (work) => machine.check('b', { latest: false, quick: false, ...how }, work));
+
+export async function pointsOf(machine: Machine): Promise<PointReport[]> {
+  const { target } = await machine.definitions.get('b');
+  return machine.perform(undefined, (work) =>
+    machine.withDestination(target, undefined, work, (opened) => opened.points()),
+  );
+}
 
 export const largestOf = (bucket: MemoryBucket): string =>
   must(bucket.keys().sort((a, b) => bucket.bytes(b) - bucket.bytes(a))[0], 'a key');

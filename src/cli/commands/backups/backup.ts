@@ -2,9 +2,11 @@
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
+import type { RunResult } from '../../../copies/backup/results.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
+import type { Output } from '../../shared/output.js';
 import { needsConfirmation } from '../../shared/parameters.js';
 import { formatTime, present } from '../../shared/values.js';
 import { add } from './add.js';
@@ -18,6 +20,23 @@ import { serve } from './streams.js';
 import { incompleteLines, outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 const BACKUP = { '<POOL>': 'the pool', '<BACKUP>': 'the backup' } as const;
+
+function reportGaps(output: Output, pool: string, { incomplete, absent_paths: absent = [] }: RunResult): void {
+  if (absent.length > 0) {
+    output.warning(
+      `the pool has no directory ${absent.join(', ')} any more. The others are copied. No point expires until you ` +
+        'bring it back, or give the present directories to "ostraka backup set --path".',
+    );
+    process.exitCode = exitCodes.incomplete.code;
+  }
+  if (incomplete === undefined || incomplete.count === absent.length) return;
+  const paths = incomplete.paths.filter((path) => !absent.includes(path));
+  reportIncomplete(
+    output,
+    { count: incomplete.count - absent.length, paths },
+    `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}".`,
+  );
+}
 
 const run = remoteCommand('run', 'run a backup now', {
   span: 'each',
@@ -54,11 +73,7 @@ is 10 if the copy lacks files, which the command names.`,
   );
   output.warnings(result.notes);
   output.line(`Backup "${name}" has the state of ${formatTime(at)}: ${details.join(', ')}.`);
-  reportIncomplete(
-    output,
-    result.incomplete,
-    `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}".`,
-  );
+  reportGaps(output, pool, result);
   output.result({ pool, name, ...result });
   // `runInPartitions` repeats the run if the partitions had different bucket maps.
   return result.bucket_map;

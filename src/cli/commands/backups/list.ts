@@ -128,19 +128,20 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   else if (name !== undefined) points = await pointsOf(session, name);
   else return printCopies(session, await session.ask({ verb: 'backup-list' }));
 
-  const row = ({ point, at, files, bytes, added_bytes: added, pool: source, damaged }: PointReport): Cell[] => [
+  const row = ({ point, at, files, bytes, added_bytes: added, pool: source, paths, damaged }: PointReport): Cell[] => [
     point,
     formatTime(at),
     files,
     formatSize(bytes),
     formatSize(added),
     source && shortId(source),
+    paths?.join(', '),
     damaged === true ? 'damaged' : null,
   ];
   return output.list(
     points,
     'The destination has no point in time.',
-    ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED', 'SOURCE', 'NOTE'],
+    ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED', 'SOURCE', 'PATH', 'NOTE'],
     row,
     [2, 3, 4],
   );

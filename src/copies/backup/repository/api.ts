@@ -58,6 +58,8 @@ export interface Point {
   /** The pool that sent the tree, and its path there. */
   readonly source: Uuid;
   readonly path: string;
+  /** The directories of the pool that it holds. */
+  readonly paths: readonly string[];
   readonly finishedSeconds: number;
   /** The nodes of the tree, and the sum of their sizes. */
   readonly nodes: number;
@@ -68,7 +70,20 @@ export interface Point {
   readonly hasAccounts: boolean;
 }
 
+/** What the checks of a pool have shown about the packs that a transfer may reuse. */
+export interface Evidence {
+  readonly suspects: readonly string[];
+  /** The packs that other pools have written need not be read either. */
+  readonly coversOthers: boolean;
+}
+
 export interface IncomingOptions {
+  /** Without it, a transfer reads each pack before it reuses a part of it. */
+  readonly evidence?: Evidence | undefined;
+  /** Is told while the newest point is read, to learn its chunks. */
+  readonly onScan?: ((doneBytes: number, totalBytes: number) => void) | undefined;
+  /** The directories of the pool that the tree holds, if that is not all of the transfer's path. */
+  readonly paths?: string[] | undefined;
   /** Users, keys and policies, in any encoding. They are sealed like the files. */
   readonly accounts?: Buffer | undefined;
   /** Quotas, classes and the like, in any encoding. */

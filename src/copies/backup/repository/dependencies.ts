@@ -53,13 +53,15 @@ export class RepositoryDependencies {
   };
 }
 
-export function pointOf(number: number, { transfer, tree, finishedSeconds, addedBytes, hasAccounts }: Manifest): Point {
+export function pointOf(number: number, manifest: Manifest): Point {
+  const { transfer, tree, finishedSeconds, addedBytes, hasAccounts } = manifest;
   const { target: state, source, path, base } = transfer;
   return {
     number,
     state,
     source,
     path,
+    paths: manifest.paths ?? [path],
     finishedSeconds,
     nodes: tree.nodes,
     bytes: tree.bytes,

@@ -1,13 +1,11 @@
 /**
- * Turns a transfer into a point. Data goes into packs at once. Changed rows gather in memory, and are merged into the
+ * Turns a transfer into a point. New chunks go into packs. Changed rows gather in memory, and are merged into the
  * tree beside the transfer, one batch at a time. A checkpoint or the manifest is written only when all packs that it
  * refers to are durable.
  */
-import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../../base/assert.js';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { ignoreFailure } from '../../../base/errors.js';
-import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
 import type { Incoming } from '../../../engine/namespace/api/mirrors.js';
 import {
   type Change,
@@ -17,13 +15,15 @@ import {
   type Position,
   positionAfter,
   type ShareChange,
-  START,
   type StructureChange,
 } from '../../../engine/namespace/api/tree-changes.js';
 import type { IncomingOptions, Point } from './api.js';
 import * as limits from '../limits.js';
-import { type Checkpoint, expectedPoints, type LogRecord, type Manifest, type Tree } from './log.js';
-import { isComplete } from './marks.js';
+import { type Checkpoint, type LogRecord, type Manifest, type Tree } from './log.js';
+import { ChunkIndex } from './chunk-index.js';
+import { ChunkStore } from './chunk-store.js';
+import type { Slice } from './chunks/cutter.js';
+import { type Window, Windows } from './chunks/windows.js';
 import type { Objects } from './packs/objects.js';
 import { runPrefix } from './packs/pack-format.js';
 import { PackWriter, Pending } from './packs/pack-writer.js';
@@ -32,7 +32,7 @@ import { retainPoint } from './retention.js';
 import * as rows from './rows.js';
 import { ACCOUNTS, type Piece, ROW, rowKey } from './rows.js';
 import { SharedPieces } from './shared-pieces.js';
-import { Edits, TreeMerge } from './tree.js';
+import { Edits, type NodeRef, TreeMerge } from './tree.js';
 
 interface Begun {
   /** The first record of this writer. */
@@ -45,9 +45,12 @@ interface Begun {
    * The packs that already had this run's number. Numbers repeat in a repository that has returned to an earlier state.
    */
   readonly foundBytes: number;
+  /** These two are as in `ChunkStoreOptions`. */
+  readonly earlier: Tree | undefined;
+  readonly unverifiedRun: number;
 }
 
-async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
+export async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
   let sum = 0;
   for await (const page of objects.pages(prefix)) {
     for (const { bytes } of page) sum += bytes;
@@ -55,64 +58,18 @@ async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
   return sum;
 }
 
-const identityOf = ({ source, base, target }: Transfer): unknown => [source, base?.id, target.id];
-
-export async function beginIncoming(
-  store: RepositoryDependencies,
-  transfer: Transfer,
-  options: IncomingOptions,
-): Promise<Incoming<Point>> {
-  const state = await store.log.load();
-  const { head, last } = state;
-  const points = [...state.points];
-  if (points.some(([, point]) => point.transfer.target.id === transfer.target.id)) {
-    throw store.objects.failure('EALREADY', `the backup already has the snapshot "${transfer.target.name}"`);
-  }
-
-  // The ids of nodes are those of one pool.
-  const baseEntry = points.find(
-    ([each, { transfer: known }]) =>
-      known.target.id === transfer.base?.id && known.source === transfer.source && head?.points.includes(each),
-  );
-  const [baseNumber, base] = baseEntry ?? [];
-  const stale = store.objects.failure(
-    'ESTALE',
-    `the backup lacks the snapshot "${transfer.base?.name ?? ''}"`,
-    'Send a whole copy.',
-  );
-  if (transfer.base !== undefined && base === undefined) throw stale;
-
-  const tree = base?.tree ?? { root: '', top: 0, nodes: 0, bytes: 0 };
-  const interrupted = head?.checkpoint;
-  const isSame =
-    interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
-  // No check reads a checkpoint, and its packs may have gone since.
-  const resumed = isSame && (await isComplete(store, interrupted.tree.root));
-  const from = resumed ? interrupted : { baseRoot: tree.root, tree, position: START, node: 0, base: 0, addedBytes: 0 };
-  const checkpoint = { ...from, transfer, run: last + 1 };
-  const record: LogRecord = {
-    checkpoint,
-    points: expectedPoints(state),
-    garbage: interrupted === undefined ? (head?.garbage ?? 'none') : 'leftovers',
-    sweptSeconds: head?.sweptSeconds ?? store.clock.now().seconds,
-  };
-  const present = await store.log.append(last, record);
-  // A sweep that has missed this record may have freed the base.
-  if (baseNumber !== undefined && !present.has(baseNumber)) throw stale;
-
-  const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
-  const firstRun = resumed ? (baseNumber ?? 0) : checkpoint.run;
-  const retainedUntilSeconds = base?.retainedUntilSeconds ?? 0;
-  return new StoreIncoming(store, { record, checkpoint, firstRun, retainedUntilSeconds, foundBytes }, options);
-}
-
-class StoreIncoming implements Incoming<Point> {
+export class StoreIncoming implements Incoming<Point> {
   readonly position: Position;
-  readonly copiesData = true;
+  readonly copiesData = false;
   readonly takesShares = true;
   readonly #shared: SharedPieces;
   readonly #data: PackWriter;
   readonly #treePacks: PackWriter;
+  readonly #index: ChunkIndex;
+  readonly #chunks: ChunkStore;
+  readonly #windows: Windows;
+  /** The window whose chunks are being hashed. */
+  #waiting: Window | undefined;
   readonly #merging = new Pending();
   /** Only a merge changes these two. */
   #tree: Tree;
@@ -122,6 +79,7 @@ class StoreIncoming implements Incoming<Point> {
   #top: NodeId;
   #node: NodeId;
   #base: NodeId;
+  #size = 0;
   /** The last piece of the current file, which the next may continue. */
   #piece: Piece | undefined;
   #saved: { readonly atMs: number; readonly position: Position; readonly packs: number };
@@ -137,12 +95,22 @@ class StoreIncoming implements Incoming<Point> {
     private readonly begun: Begun,
     private readonly options: IncomingOptions,
   ) {
-    const { run, tree, position, node, base } = begun.checkpoint;
+    const { run, tree, position, node, base, baseRoot, scanned } = begun.checkpoint;
     this.#data = new PackWriter(store, run, limits.DATA_FRAME_BYTES);
     this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES, limits.METADATA_COPIES);
     this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () =>
       this.#merging.below(1).then(() => this.#tree.root),
     );
+    this.#windows = new Windows(store.sealer);
+    this.#index = new ChunkIndex(store, run, begun.record.chunks);
+    this.#chunks = new ChunkStore(store, this.#index, this.#data, {
+      ...begun,
+      run,
+      scanned,
+      hasBase: baseRoot !== '',
+      suspects: new Set(options.evidence?.suspects),
+      saveIfDue: () => this.#saveIfDue(),
+    });
     this.position = position;
     this.#reached = position;
     this.#tree = tree;
@@ -153,10 +121,22 @@ class StoreIncoming implements Incoming<Point> {
     this.#saved = { atMs: store.clock.monotonicMs(), position, packs: 0 };
   }
 
-  async add(changes: readonly Change[]): Promise<void> {
+  /** Brings the index of chunks up to date. @param roots those of all trees in the repository */
+  prepare(roots: readonly NodeRef[]): Promise<void> {
+    return this.#step(async () => {
+      await this.#index.prune(this.#treePacks, roots);
+      await this.#chunks.scanNewest(this.options.onScan);
+    });
+  }
+
+  add(changes: readonly Change[]): Promise<void> {
+    return this.#step(() => this.#add(changes));
+  }
+
+  async #step(work: () => Promise<void>): Promise<void> {
     assert(this.#isOpen, 'the transfer is open');
     this.#isOpen = false;
-    await this.#add(changes).catch(this.#rethrow);
+    await work().catch(this.#rethrow);
     this.#isOpen = true;
   }
 
@@ -174,9 +154,30 @@ class StoreIncoming implements Incoming<Point> {
   async #add(changes: readonly Change[]): Promise<void> {
     await this.store.pause();
     await this.#merging.below(Infinity);
-    await this.#prefetch(changes);
     for (const change of changes) {
-      if (isContent(change)) await this.#addContent(change);
+      this.#windows.add(change);
+      if (this.#windows.isFull) await this.#advance(this.#windows.take(false));
+    }
+    if (!this.#isLate) return;
+    await this.#drain(false);
+    await this.#saveIfDue();
+  }
+
+  async #drain(isLast: boolean): Promise<void> {
+    await this.#advance(this.#windows.take(isLast));
+    await this.#advance(undefined);
+  }
+
+  /** Applies the waiting window, and lets the next one wait. */
+  async #advance(next: Window | undefined): Promise<void> {
+    const window = this.#waiting;
+    this.#waiting = next;
+    if (window === undefined) return;
+    await this.store.pause();
+    await this.#prefetch(window);
+    await this.#chunks.lookUp(window);
+    for (const { change, slices } of window.changes) {
+      if (isContent(change)) await this.#addContent(change, slices);
       else this.#addStructure(change);
       this.#reached = positionAfter(this.#reached, change);
       const hasFilledPack = change.kind === 'data' && (await this.#data.room());
@@ -187,12 +188,19 @@ class StoreIncoming implements Incoming<Point> {
         await this.#save(false);
       }
     }
-    if (this.store.clock.monotonicMs() - this.#saved.atMs > limits.CHECKPOINT_MS) await this.#save(true);
+  }
+
+  async #saveIfDue(): Promise<void> {
+    if (this.#isLate || this.#isFull) await this.#save(this.#isLate);
+  }
+
+  get #isLate(): boolean {
+    return this.store.clock.monotonicMs() - this.#saved.atMs > limits.CHECKPOINT_MS;
   }
 
   get #isFull(): boolean {
     const count = this.#edits.rows.size + this.#edits.cleared.size;
-    return count >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX;
+    return count >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX || this.#index.isFull;
   }
 
   #isCheckpointDue(packs: number): boolean {
@@ -201,11 +209,11 @@ class StoreIncoming implements Incoming<Point> {
     return packs - this.#saved.packs >= interval;
   }
 
-  /** Fetches the leaves that `keep` needs at once, instead of one after another. */
-  async #prefetch(changes: readonly Change[]): Promise<void> {
-    const keys: string[] = [];
+  /** Fetches the leaves of the base that a window needs at once, instead of one after another. */
+  async #prefetch({ changes, rewritten }: Window): Promise<void> {
+    const keys = rewritten.map((file) => rows.pieceKey(file, 0));
     let base = this.#base;
-    for (const change of changes) {
+    for (const { change } of changes) {
       if (change.kind === 'node') base = change.base;
       else if (change.kind === 'keep') keys.push(rows.pieceKey(base, change.offset + 1));
     }
@@ -241,6 +249,7 @@ class StoreIncoming implements Incoming<Point> {
         this.#clear(change.id, ROW.name);
         this.#node = change.id;
         this.#base = change.base;
+        this.#size = change.attributes.size;
         if (change.hasLinks) this.#edits.set(rowKey(change.id, ROW.linked), '');
         if (change.place.kind === 'top') this.#top = change.id;
         else this.#link({ id: change.id, place: change.place });
@@ -270,23 +279,33 @@ class StoreIncoming implements Incoming<Point> {
     }
   }
 
-  async #addContent(change: ContentChange): Promise<void> {
+  async #addContent(change: ContentChange, slices: readonly Slice[]): Promise<void> {
     const { offset, bytes } = change;
     if (this.#node === 0 || offset < this.#reached.offset) this.#refuse('content is out of order');
     if (change.kind === 'share') return this.#addShared(change);
-    if (change.kind !== 'keep') {
-      const extent = change.kind === 'data' ? this.#data.append(change.data) : undefined;
-      return this.#addPiece({ offset, bytes, extent });
-    }
+    if (change.kind === 'data') return this.#addData(offset, slices);
+    if (change.kind === 'lost') return this.#addPiece({ offset, bytes, extent: undefined });
     if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
 
     const from = rows.pieceKey(this.#base, offset + 1);
     const to = rowKey(this.#base, ROW.content + 1);
     for await (const [key, value] of this.store.trees.rows(this.begun.checkpoint.baseRoot, from, to)) {
       const piece = rows.decodePiece(key, value);
-      if (piece.offset < offset + bytes) this.#addPiece(rows.slicePiece(piece, offset, offset + bytes));
+      // A file that keeps all its content has the same chunks, so its pieces keep their epoch.
+      if (bytes === this.#size && piece.offset + piece.bytes <= bytes) this.#addPiece(piece);
+      else if (piece.offset < offset + bytes) this.#addPiece(rows.slicePiece(piece, offset, offset + bytes));
       if (piece.offset + piece.bytes >= offset + bytes) break;
       if (this.#isFull) await this.#save(false);
+    }
+  }
+
+  #addData(start: number, slices: readonly Slice[]): void {
+    let offset = start;
+    for (const slice of slices) {
+      for (const extent of this.#chunks.put(slice)) {
+        this.#addPiece({ offset, bytes: extent.bytes, extent, epoch: this.#index.epoch });
+        offset += extent.bytes;
+      }
     }
   }
 
@@ -306,7 +325,8 @@ class StoreIncoming implements Incoming<Point> {
     if (last?.extent !== undefined && last.extent.pack === next?.pack) {
       const bytes = last.bytes + piece.bytes;
       if (last.offset + last.bytes === piece.offset && last.extent.offset + last.bytes === next.offset) {
-        this.#piece = { offset: last.offset, bytes, extent: { ...last.extent, bytes } };
+        const epoch = last.epoch === piece.epoch ? last.epoch : undefined;
+        this.#piece = { offset: last.offset, bytes, extent: { ...last.extent, bytes }, epoch };
         return;
       }
     }
@@ -327,7 +347,7 @@ class StoreIncoming implements Incoming<Point> {
     this.#endPiece();
     const edits = this.#edits;
     const top = this.#top;
-    const progress = { position: this.#reached, node: this.#node, base: this.#base };
+    const progress = { position: this.#reached, node: this.#node, base: this.#base, scanned: this.#chunks.scanned };
     this.#edits = new Edits();
     this.#shared.clear();
     if (!isCheckpoint) return this.#merging.add(this.#merge(edits, top));
@@ -342,7 +362,11 @@ class StoreIncoming implements Incoming<Point> {
     this.#merging.add(durable.then(appendCheckpoint));
   }
 
-  async #merge(edits: Edits, top: NodeId): Promise<void> {
+  #merge(edits: Edits, top: NodeId): Promise<void> {
+    return this.#index.write(this.#treePacks, () => this.#mergeTree(edits, top));
+  }
+
+  async #mergeTree(edits: Edits, top: NodeId): Promise<void> {
     let { nodes, bytes } = this.#tree;
     this.#merges++;
     const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
@@ -361,7 +385,7 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   async #append(changed: Partial<LogRecord>): Promise<void> {
-    await this.store.log.append(this.#last, { ...this.begun.record, ...changed });
+    await this.store.log.append(this.#last, { ...this.begun.record, chunks: this.#index.saved, ...changed });
     this.#last++;
     if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS)) {
       this.#data.run = this.#last;
@@ -376,6 +400,7 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   async #finish(onProgress?: (fraction: number) => void): Promise<Point> {
+    await this.#drain(true);
     if (this.#top === 0) this.#refuse('the tree has no top');
     const { accounts, definitions } = this.options;
     const { checkpoint, record } = this.begun;
@@ -406,10 +431,12 @@ class StoreIncoming implements Incoming<Point> {
       finishedSeconds: this.store.clock.now().seconds,
       addedBytes: this.#addedBytes,
       hasAccounts: accounts !== undefined,
+      paths: this.options.paths,
       retainedUntilSeconds,
     };
     // Each merge after the first has replaced nodes that no point needs.
-    const garbage = record.garbage === 'none' && this.#merges > 1 ? 'expired' : record.garbage;
+    const hasGarbage = this.#merges > 1 || this.#index.replaced >= limits.GARBAGE_CHUNKS_MIN;
+    const garbage = record.garbage === 'none' && hasGarbage ? 'expired' : record.garbage;
     await this.#append({ point, garbage, checkpoint: undefined, points: [...record.points, this.#last + 1] });
     onProgress?.(1);
     return pointOf(this.#last, point);
@@ -428,6 +455,7 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   async close(): Promise<void> {
+    if (this.#isOpen) await this.#step(() => this.#drain(true)).catch(ignoreFailure);
     if (this.#isOpen && this.#reached !== this.#saved.position) await this.#save(true).catch(ignoreFailure);
     this.#isOpen = false;
     await this.#merging.ended();

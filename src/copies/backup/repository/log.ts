@@ -32,6 +32,7 @@ const manifestSchema = v.object({
   finishedSeconds: whole,
   addedBytes: whole,
   hasAccounts: flag,
+  paths: v.optional(v.array(text)),
   /** Object Lock retains the header and all packs of the point at least until then. */
   retainedUntilSeconds: whole,
 });
@@ -48,8 +49,19 @@ const checkpointSchema = v.object({
   node: whole,
   base: whole,
   addedBytes: whole,
+  /** The file of the newest point with which the scan for chunks continues. */
+  scanned: v.optional(whole),
 });
 export type Checkpoint = v.InferOutput<typeof checkpointSchema>;
+
+const extentSchema = v.object({ pack: text, offset: whole, bytes: whole });
+const indexSchema = v.object({
+  epoch: whole,
+  tables: v.array(v.object({ count: whole, directory: extentSchema, extents: v.array(extentSchema) })),
+  /** The number of entries that the last pruning has left. */
+  prunedCount: whole,
+});
+export type SavedIndex = v.InferOutput<typeof indexSchema>;
 
 const recordSchema = v.object({
   point: v.optional(manifestSchema),
@@ -59,6 +71,9 @@ const recordSchema = v.object({
   /** What a sweep would find: nothing, what points no longer need, or what an interrupted transfer left. */
   garbage: v.picklist(['none', 'expired', 'leftovers']),
   sweptSeconds: whole,
+  /** A sweep has begun with this record. */
+  sweep: v.optional(v.picklist(['routine', 'thorough'])),
+  chunks: v.optional(indexSchema),
 });
 export type LogRecord = v.InferOutput<typeof recordSchema>;
 

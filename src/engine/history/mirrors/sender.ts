@@ -66,7 +66,8 @@ export class Sender implements PoolOutgoing {
     if (row === undefined || parent === undefined) {
       return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
     }
-    for (const wanted of chosenPaths(options)) {
+    const required = options.skipsAbsent === true ? [] : chosenPaths(options);
+    for (const wanted of required) {
       const found = await rowAt(state, wanted);
       if (found === undefined) refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${pathText(wanted)}`);
     }
