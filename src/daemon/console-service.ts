@@ -7,6 +7,7 @@ import { OperatorAccount } from '../admin/access/operator-account.js';
 import type { LoginReport } from '../admin/api/host.js';
 import { type Call, isChange, ACCESS } from '../admin/api/operation.js';
 import type { OperationTable } from '../admin/api/table.js';
+import { openSelection } from '../admin/backups/browsing.js';
 import { systemClock, systemRandom } from '../base/async/clock.js';
 import { isErrno, OperatingError } from '../base/errors.js';
 import type { ConsoleSettings } from '../pool/config/console-settings.js';
@@ -25,6 +26,7 @@ import {
   OPERATOR_SERVICE,
 } from '../admin/servers/console-runner.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
+import type { BackupService } from '../copies/backup/backup-service.js';
 import type { Pool } from '../pool/pool.js';
 import { Readiness } from './readiness.js';
 
@@ -32,6 +34,7 @@ export interface ConsoleServiceOptions extends ConsoleRunnerOptions {
   readonly pool: Pool;
   readonly encrypted: boolean;
   readonly audit: AuditLog;
+  readonly backups: BackupService;
   readonly s3: { readonly report: S3Report | null };
   readonly status: () => Promise<StatusReport>;
   /** Runs and records a request, as if it had come over the control socket. */
@@ -169,6 +172,7 @@ export class ConsoleService extends ConsoleRunner<ConsoleServer> {
       },
       forward:
         front === undefined ? undefined : (request, signer, target) => front.forward(request, signer, target, region()),
+      openBackup: (selection) => openSelection(this.#options.backups, selection),
       record: (actor, { operation, details, failure }) =>
         audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
       metrics,

@@ -157,10 +157,11 @@ export class Daemon {
       });
     const status = (): Promise<StatusReport> => this.status();
     const mounted = (): Mount | undefined => this.#session.mount;
-    const monitoring = new Monitoring({ ...serverOptions, pool, s3, table, control, status, mount: mounted });
-    this.#monitoring = monitoring;
     const schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front);
     this.#schedules = schedules;
+    const { backups } = schedules;
+    const monitoring = new Monitoring({ ...serverOptions, pool, s3, backups, table, control, status, mount: mounted });
+    this.#monitoring = monitoring;
 
     const { operator } = monitoring.web;
     // Each request adds the mount and the S3 server to these, because those two change.

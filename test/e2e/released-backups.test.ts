@@ -149,6 +149,17 @@ async function restoreOlder(t: Test, fixture: Fixture): Promise<void> {
   }
 }
 
+async function extractAll(t: Test, fixture: Fixture): Promise<void> {
+  const { pool, store, trees } = fixture;
+  const from = ['--from', store.address('backup'), ...keyOf(fixture)];
+  const to = join(pool.root, 'extracted');
+  const extracted = await pool.ostraka(['backup', 'extract', ...from, '--to', to], { mayFail: true });
+  t.match(extracted, { code: exitCodes.incomplete.code, stderr: '/damaged: the backup lacks' });
+  t.same(await treeAt(join(to, 'tree')), trees[2]);
+  await expectAttributes(t, join(to, 'tree'));
+  t.match(await pool.ostraka(['backup', 'find', ...from, 'report']), { stdout: '/vault/report' });
+}
+
 async function receiveStreams(t: Test, fixture: Fixture): Promise<void> {
   const s3 = await emptyPool(t);
   const { pool } = s3;
@@ -221,6 +232,7 @@ t.test('what the release wrote', { skip: lacksOwnNetwork || (await lacking()) },
       const restores = (from: string) => async (t: Test) => expectLoss(t, ...(await restoreAll(t, fixture, from)));
       await t.test('the store restores', restores(store.address('backup')));
       await t.test('so does its copy in a directory', { skip: longOnly }, restores(join(root, 'store/backup')));
+      await t.test('it is extracted without a pool', (t) => extractAll(t, fixture));
       await t.test('the streams are received', { skip: longOnly }, (t) => receiveStreams(t, fixture));
       await t.test('the pool opens with all features', (t) => openPool(t, fixture));
       await t.test('its next run is an increment that mends the store', (t) => continueBackup(t, fixture));

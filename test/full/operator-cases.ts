@@ -1,7 +1,7 @@
 /** What the console's file routes and the commands for versions and snapshots need. */
 import { must } from '../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../src/base/async/clock.js';
-import { refuse } from '../../src/base/errors.js';
+import { refuse, refuse } from '../../src/base/errors.js';
 import type { Call } from '../../src/frontend/console/api/route.js';
 import type { UploadReport } from '../../src/frontend/console/files/messages.js';
 import { FileRoutes } from '../../src/frontend/console/files/routes.js';
@@ -10,7 +10,12 @@ import type { Snapshot } from '../../src/engine/namespace/api/snapshots.js';
 import { CONTENT, NEW_FILE, OLD_VERSION, simply, type Case, type Cases, type Need, type Place } from './rig.js';
 
 export const fileRoutes = (namespace: Place['namespace']): FileRoutes =>
-  new FileRoutes({ namespace, clock: systemClock, random: systemRandom });
+  new FileRoutes({
+    namespace,
+    clock: systemClock,
+    random: systemRandom,
+    backend: { openBackup: async () => refuse('ENOENT', 'no backup') },
+  });
 
 type Send = (line: string, query: Record<string, string | number>) => Promise<unknown>;
 

@@ -8,7 +8,8 @@ import { pointReportSchema } from '../../copies/backup/results.js';
 import { stored } from '../../copies/backup/site.js';
 import { operation, scoped } from '../api/operation.js';
 import { spelledInPool } from '../api/paths.js';
-import { namesOf, off, path, transfer } from './fields.js';
+import { browseOperations } from './browsing.js';
+import { namesOf, needWritable, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
 import { restoreOperations } from './restore.js';
 import { setUpOperations } from './set-up.js';
@@ -32,6 +33,7 @@ const definitionOperations = [
   }),
   ...setUpOperations,
   ...keyOperations,
+  ...browseOperations,
   operation({
     name: 'backup-remove',
     summary: 'Remove a backup and its snapshots, and leave its destination as it is',
@@ -51,6 +53,21 @@ const definitionOperations = [
       name,
       snapshots_left: await backups.perform(undefined, (work) => backups.remove(name, keepSnapshots, work)),
     }),
+  }),
+  operation({
+    name: 'backup-confirm',
+    summary: 'Confirm that most files were meant to vanish or change, so that points and snapshots expire again',
+    route: 'each',
+    access: 'console-or-named',
+    changes: true,
+    request: { name: text },
+    answer: v.object({ name: text, confirmed: about('False if no such change was waiting.', flag) }),
+    audit: { fields: ['name'], answer: ['confirmed'] },
+    async run(host, { name }, { connection }) {
+      const { backups } = host;
+      needWritable(host);
+      return { name, confirmed: await backups.perform(connection, (work) => backups.confirm(name, work)) };
+    },
   }),
   operation({
     name: 'backup-points',
@@ -120,12 +137,13 @@ const transferOperations = [
         'Their numbers, or `damaged` for those that do not restore completely.',
         v.union([texts, v.literal('damaged')]),
       ),
+      lastCopy: about('Also removes the points that may hold the last copy of some files.', v.optional(flag)),
     },
     ...transfer,
-    audit: { fields: ['name', 'points'], answer: ['outcome'] },
-    run: (host, { name, points }, { connection }) =>
+    audit: { fields: ['name', 'points', 'lastCopy'], answer: ['outcome'] },
+    run: (host, { name, points, lastCopy }, { connection }) =>
       TransferTask.begin(host, connection, async (work) => {
-        const { expired, notes } = await host.backups.forget(name, points, work);
+        const { expired, notes } = await host.backups.forget(name, points, work, lastCopy);
         return { forgot: { removed_points: expired, notes } };
       }),
   }),

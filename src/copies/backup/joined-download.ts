@@ -7,21 +7,29 @@ import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
 import { otherSpans, overlaps } from '../../base/data/bucket-layout.js';
 import { isUuid } from '../../base/data/ids.js';
-import { asOperatingError, isErrno, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
 import { nameFromStored } from '../../base/printable.js';
 import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
-import type { Outgoing } from '../../engine/namespace/api/mirrors.js';
+import type { BrowseScope, Outgoing } from '../../engine/namespace/api/mirrors.js';
 import type { MissingFiles } from '../../engine/namespace/api/missing-files.js';
-import { type Change, isContent, type Position, Resumption } from '../../engine/namespace/api/tree-changes.js';
+import {
+  type Change,
+  isContent,
+  type NodeId,
+  type Position,
+  Resumption,
+} from '../../engine/namespace/api/tree-changes.js';
 import type { Carried } from './carried-definitions.js';
 import type { Download } from './destination.js';
 import { shown } from './site.js';
 import { type OpenPart, type Parts, type Share, type Source, withPart } from './choose-parts.js';
 import { descend, JoinedTree, keyIn, keysBelow, type Piece, type PieceBucket, supplies } from './joined-tree.js';
+import { kindAt, type PathKind } from './point-paths.js';
 
 /** Paths in this file have one character for each byte. */
 type Path = readonly string[];
+type Batches = AsyncGenerator<readonly Change[], void, undefined>;
 
 interface Fetch extends Piece {
   readonly source: Source;
@@ -68,21 +76,8 @@ class Plan {
       : undefined;
   }
 
-  async kindAt({ partition, point }: Source, path: Path): Promise<'directory' | 'file' | undefined> {
-    const failure = async (names: Path): Promise<string | undefined> => {
-      try {
-        await withPart(this.open, partition, (destination) =>
-          destination.download(point, names.map(nameFromStored), false),
-        );
-        return undefined;
-      } catch (thrown) {
-        if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'ENOTDIR')) throw thrown;
-        return asOperatingError(thrown).code;
-      }
-    };
-    if ((await failure(path)) !== undefined) return undefined;
-    // Any name below a file gives ENOTDIR.
-    return (await failure([...path, '-'])) === 'ENOTDIR' ? 'file' : 'directory';
+  kindAt({ partition, point }: Source, path: Path): Promise<PathKind | undefined> {
+    return withPart(this.open, partition, (destination) => kindAt(destination, point, path.map(nameFromStored)));
   }
 
   async isDirectoryElsewhere(own: Share, key: string): Promise<boolean> {
@@ -196,6 +191,7 @@ function lacking(resumption: Resumption, change: Change): Change[] {
 
 class JoinedOutgoing implements Outgoing {
   readonly #missing: MissingFiles[] = [];
+  #tree: JoinedTree | undefined;
 
   constructor(
     readonly transfer: Transfer,
@@ -216,11 +212,19 @@ class JoinedOutgoing implements Outgoing {
    * A piece cannot tell where a position of the joined tree lies, so a resumed transfer reads the earlier changes
    * again.
    */
-  async *changes(
-    from?: Position,
-    _mayReuse?: boolean,
-    mayShare = false,
-  ): AsyncGenerator<readonly Change[], void, undefined> {
+  changes(from?: Position, _mayReuse?: boolean, mayShare = false): Batches {
+    return this.#joined(from, mayShare);
+  }
+
+  browse(scope: BrowseScope): Batches {
+    return this.#joined(undefined, false, scope);
+  }
+
+  revisits(id: NodeId): boolean {
+    return this.#tree?.mergedIds.has(id) === true;
+  }
+
+  async *#joined(from: Position | undefined, mayShare: boolean, scope?: BrowseScope): Batches {
     const { plan, fetches } = this;
     const topBuckets = fetches.flatMap(({ buckets }) => buckets).filter(({ goesToTop }) => goesToTop);
     const names = new Set(topBuckets.map(({ name }) => name));
@@ -232,6 +236,11 @@ class JoinedOutgoing implements Outgoing {
       (text) => this.notes.push(text),
     );
     const resumption = new Resumption(from);
+    const pieceScope: BrowseScope | undefined = scope && {
+      withContent: scope.withContent,
+      enters: (id, depth) => scope.enters(id, depth) || tree.needsEntries(id),
+    };
+    this.#tree = tree;
     this.#missing.push(tree.missing);
     for (const piece of fetches) {
       const destination = await this.open(piece.source.partition);
@@ -241,7 +250,8 @@ class JoinedOutgoing implements Outgoing {
         const keepsAll =
           piece.inside === undefined && piece.buckets.every(({ share }) => share !== undefined && isWhole(share));
         tree.begin(piece);
-        for await (const changes of outgoing.changes(undefined, false, mayShare && keepsAll)) {
+        const browsed = pieceScope && outgoing.browse?.(pieceScope);
+        for await (const changes of browsed ?? outgoing.changes(undefined, false, mayShare && keepsAll)) {
           const rewritten = await tree.rewrite(changes);
           yield rewritten.flatMap((change) => lacking(resumption, change));
         }
@@ -262,6 +272,13 @@ class JoinedOutgoing implements Outgoing {
       bytes: points.reduce((sum, each) => sum + (each?.bytes ?? 0), 0),
     };
   }
+}
+
+/** Works like `kindAt`, for the joined tree. */
+export async function joinedKindAt(open: OpenPart, parts: Parts, path: Path): Promise<PathKind | undefined> {
+  const plan = new Plan(open, parts);
+  const [head] = await plan.fetches(path);
+  return head && plan.kindAt(head.source, head.path);
 }
 
 /** @param notes gets what the changes show */

@@ -109,6 +109,8 @@ function below({ below: all }: Merged, name: string): Merged {
 export class JoinedTree {
   /** The hard links whose content came with a key that another point supplies. */
   readonly missing = new MissingList();
+  /** The directories to which a later piece may add entries. */
+  readonly mergedIds = new Set<NodeId>();
   readonly #top = newMerged();
   readonly #buckets = new Map<string, Merged>();
   /** The names in the top that a later piece may want too. */
@@ -162,6 +164,13 @@ export class JoinedTree {
     return this.#out;
   }
 
+  /** Tells whether a directory of the piece leads to a bucket, or stays only if one of its entries does. */
+  needsEntries(id: NodeId): boolean {
+    const directory = this.#directories.get(id);
+    if (directory === undefined) return false;
+    return directory.merged.id === undefined || !('share' in directory.place);
+  }
+
   #idOf(id: NodeId): NodeId {
     return (this.#pieces - 1) * ID_RANGE + id;
   }
@@ -180,6 +189,7 @@ export class JoinedTree {
     this.#out.push({ ...node, place }, ...xattrs);
     merged.attributes = node.attributes;
     merged.id = node.id;
+    this.mergedIds.add(node.id);
     return merged.id;
   }
 
@@ -341,6 +351,7 @@ export class JoinedTree {
         const attributes = withoutObject(top.merged.attributes);
         this.#madeIds++;
         merged.id = this.#madeIds;
+        this.mergedIds.add(merged.id);
         this.#out.push({
           kind: 'node',
           id: merged.id,

@@ -22,7 +22,7 @@ const notes = about('What the copy lacks, or what was left undone.', texts);
 export const INCOMPLETE = 'ENODATA';
 
 /** The files that a transfer has not carried whole. All others have arrived. */
-const incompleteSchema = v.object({ count, paths: about('A long list is cut off.', texts) });
+export const incompleteSchema = v.object({ count, paths: about('A long list is cut off.', texts) });
 export type Incomplete = Infer<typeof incompleteSchema>;
 const incomplete = about('It is absent if no file lacks anything.', v.optional(incompleteSchema));
 

@@ -15,6 +15,7 @@ import { Table } from '../ui/table.js';
 import { attempt, toast } from '../ui/toast.js';
 import { AddDialog } from './add.js';
 import './backups.css';
+import { PointBrowser } from './browser.js';
 import { PointsPage } from './points.js';
 import { SheetDialog } from './sheet.js';
 import { TransferList } from './transfer-list.js';
@@ -34,6 +35,14 @@ async function remove({ name, target }: BackupReport): Promise<void> {
       `The backup "${name}" was removed.${left.length === 0 ? '' : ` These snapshots of it stay: ${left.join(', ')}.`}`,
     );
   });
+}
+
+async function confirmChange({ name }: BackupReport): Promise<void> {
+  const message =
+    'Most files have vanished or changed. If you confirm that, the points and snapshots that still have them expire ' +
+    'as usual. Restore what you miss first.';
+  if (!(await confirm({ title: `Confirm the change in "${name}"?`, message, confirmLabel: 'Confirm' }))) return;
+  await attempt(() => control({ verb: 'backup-confirm', name }), 'The change is confirmed.');
 }
 
 function BackupList() {
@@ -69,6 +78,11 @@ function BackupList() {
               icon: 'shield',
               onSelect: () =>
                 void start(`Check of "${name}"`, { verb: 'backup-check', name, latest: false, quick: false }),
+            },
+            backup.mass_change !== undefined && {
+              label: 'Confirm the change',
+              icon: 'check',
+              onSelect: () => void confirmChange(backup).then(status.reload),
             },
             { label: 'Recovery sheet', icon: 'text', onSelect: () => setSheet({ name }) },
             { label: 'Remove', icon: 'trash', danger: true, onSelect: () => void remove(backup).then(status.reload) },
@@ -116,6 +130,7 @@ function BackupList() {
 }
 
 export function BackupsPage({ route }: PageProps) {
-  const [name] = route.segments;
+  const [name, point] = route.segments;
+  if (point !== undefined) return <PointBrowser />;
   return name === undefined ? <BackupList /> : <PointsPage name={name} />;
 }

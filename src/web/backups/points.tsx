@@ -5,18 +5,16 @@ import { allItems } from '../../admin/paging.js';
 import type { PointReport } from '../../copies/backup/results.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
-import { FormDialog } from '../ui/dialog.js';
-import { TextField } from '../ui/field.js';
 import { formatBytes, formatCount, formatTime } from '../ui/format.js';
-import { Badge, Notice } from '../ui/indicators.js';
+import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Page } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
+import { RestoreDialog } from './restore-dialog.js';
 import { TransferList } from './transfer-list.js';
-import { start } from './transfers.js';
 
 /** A backup may keep thousands, and each poll of the status renders the page. */
 const SHOWN_STEP = 100;
@@ -40,58 +38,6 @@ function columnsFor(ownPool: string | undefined): Column<PointReport>[] {
   ];
 }
 
-function RestoreDialog({
-  name,
-  point,
-  onClose,
-}: {
-  readonly name: string;
-  readonly point: PointReport;
-  readonly onClose: () => void;
-}) {
-  const [path, setPath] = useState('/');
-  const [into, setInto] = useState(`/restored-${name}-${point.point}`);
-  const restore = () => {
-    void start(`Restore from "${name}" into ${into}`, {
-      verb: 'backup-restore',
-      name,
-      point: point.point,
-      path,
-      into,
-      accounts: false,
-    });
-    window.scrollTo(0, 0);
-  };
-  return (
-    <FormDialog
-      title={`Restore the state of ${formatTime(point.at)}`}
-      submitLabel="Restore"
-      onSubmit={restore}
-      onClose={onClose}
-    >
-      {point.damaged === true && (
-        <Notice tone="warning">This point is damaged, so some of its files may not come back.</Notice>
-      )}
-      <TextField
-        label="Folder or file to restore"
-        hint="Begin at the top of what was copied, as in /photos/summer. A slash stands for everything."
-        required
-        mono
-        value={path}
-        onChange={setPath}
-      />
-      <TextField
-        label="Restore into"
-        hint="A new or empty folder of the pool. Nothing is replaced."
-        required
-        mono
-        value={into}
-        onChange={setInto}
-      />
-    </FormDialog>
-  );
-}
-
 export function PointsPage({ name }: { readonly name: string }) {
   const { data: status } = usePoolStatus();
   const backup = status?.backups?.find((each) => each.name === name);
@@ -101,10 +47,19 @@ export function PointsPage({ name }: { readonly name: string }) {
   );
   const [chosen, setChosen] = useState<PointReport | undefined>(undefined);
   const [shown, setShown] = useState(SHOWN_STEP);
+  // Another pool lists its files only by sending all their data.
+  const canBrowse = backup?.target.startsWith('ssh://') === false;
   const actions = (point: PointReport) => (
-    <Button small icon="history" label={`Restore point ${point.point}`} onClick={() => setChosen(point)}>
-      Restore
-    </Button>
+    <>
+      {canBrowse && (
+        <Button small icon="folder" label={`Browse point ${point.point}`} href={href(['backups', name, point.point])}>
+          Browse
+        </Button>
+      )}
+      <Button small icon="history" label={`Restore point ${point.point}`} onClick={() => setChosen(point)}>
+        Restore
+      </Button>
+    </>
   );
   const empty = <Empty icon="archive" title="This backup has no points in time yet" />;
   return (

@@ -1,4 +1,5 @@
 /** The table of a folder's entries, with the actions on each. */
+import type { ComponentChildren } from 'preact';
 import { Button } from '../ui/button.js';
 import { formatBytes, formatTime, plural } from '../ui/format.js';
 import { Icon, type IconName } from '../ui/icons.js';
@@ -35,7 +36,7 @@ export function zipChoice({ archiveUrl }: FileSource, view: View): MenuItem | fa
 }
 
 /** A folder that fits on one page is sorted for people. A larger one stays in the order in which its pages arrive. */
-function entriesOf(pages: EntryTableProps['pages']): Entry[] {
+export function entriesOf(pages: EntryTableProps['pages']): Entry[] {
   const entries = pages.flatMap((page) => page.entries);
   const rank = ({ type }: Entry) => Number(type !== 'directory');
   return pages[0].next === undefined
@@ -49,48 +50,65 @@ function sizeOf({ type, size }: Entry): string | null {
   return type === 'file' ? formatBytes(size) : null;
 }
 
+function iconOf({ type, name }: Entry): IconName {
+  if (type === 'directory') return 'folder';
+  return type === 'symlink' ? 'link' : kindOf(name);
+}
+
+interface EntryNameProps {
+  readonly entry: Entry;
+  readonly icon?: IconName | undefined;
+  /** The name itself. */
+  readonly children: ComponentChildren;
+}
+
+export function EntryName({ entry, icon = iconOf(entry), children }: EntryNameProps) {
+  return (
+    <div class={`entry ${entry.type}`}>
+      <Icon name={icon} size={18} />
+      <div>
+        {children}
+        {entry.target !== undefined && <bdi class="file-name muted"> → {shownName(entry.target)}</bdi>}
+        {entry.deleted === true && <Badge tone="warning">Deleted</Badge>}
+        {entry.protection !== undefined && <Badge>Locked</Badge>}
+        {entry.customer_key === true && <Badge>SSE-C</Badge>}
+        {entry.ino !== undefined && entry.modified_at === undefined && <Badge tone="danger">Damaged</Badge>}
+        <p class="entry-facts small muted">{[sizeOf(entry), timeOf(entry)].filter(Boolean).join(' · ')}</p>
+      </div>
+    </div>
+  );
+}
+
+/** On a phone, `EntryName` shows these facts instead. */
+export function factColumns<Row>(entryOf: (row: Row) => Entry): Column<Row>[] {
+  const column = (header: string, factOf: (entry: Entry) => string | null): Column<Row> => ({
+    header,
+    align: 'right',
+    wideOnly: true,
+    cell: (row) => <span class="muted">{factOf(entryOf(row))}</span>,
+  });
+  return [column('Size', sizeOf), column('Modified', timeOf)];
+}
+
 export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
   const areBuckets = !source.isWholePool && view.path.length === 0;
-  const iconOf = ({ type, name }: Entry): IconName => {
-    if (areBuckets) return 'bucket';
-    if (type === 'directory') return 'folder';
-    return type === 'symlink' ? 'link' : kindOf(name);
-  };
   const nameCell = (item: Item) => {
     const { entry } = item;
     const [tab] = tabsOf(item);
     const name = <bdi class="file-name">{shownName(entry.name)}</bdi>;
     return (
-      <div class={`entry ${entry.type}`}>
-        <Icon name={iconOf(entry)} size={18} />
-        <div>
-          {tab === undefined ? (
-            <a href={viewLink(view, pathOf(item))}>{name}</a>
-          ) : (
-            <button type="button" onClick={() => onAction(tab, item)}>
-              {name}
-            </button>
-          )}
-          {entry.target !== undefined && <bdi class="file-name muted"> → {shownName(entry.target)}</bdi>}
-          {entry.deleted === true && <Badge tone="warning">Deleted</Badge>}
-          {entry.protection !== undefined && <Badge>Locked</Badge>}
-          {entry.customer_key === true && <Badge>SSE-C</Badge>}
-          {entry.ino !== undefined && entry.modified_at === undefined && <Badge tone="danger">Damaged</Badge>}
-          <p class="entry-facts small muted">{[sizeOf(entry), timeOf(entry)].filter(Boolean).join(' · ')}</p>
-        </div>
-      </div>
+      <EntryName entry={entry} icon={areBuckets ? 'bucket' : undefined}>
+        {tab === undefined ? (
+          <a href={viewLink(view, pathOf(item))}>{name}</a>
+        ) : (
+          <button type="button" onClick={() => onAction(tab, item)}>
+            {name}
+          </button>
+        )}
+      </EntryName>
     );
   };
-  const columns: readonly Column<Item>[] = [
-    { header: 'Name', cell: nameCell },
-    { header: 'Size', align: 'right', wideOnly: true, cell: ({ entry }) => <span class="muted">{sizeOf(entry)}</span> },
-    {
-      header: 'Modified',
-      align: 'right',
-      wideOnly: true,
-      cell: ({ entry }) => <span class="muted">{timeOf(entry)}</span>,
-    },
-  ];
+  const columns = [{ header: 'Name', cell: nameCell }, ...factColumns(({ entry }: Item) => entry)];
   const actions = (item: Item) => {
     const name = shownName(item.entry.name);
     const choice = (action: Action, label: string, icon: IconName) => ({

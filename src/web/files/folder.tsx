@@ -12,7 +12,7 @@ import { DeleteDialog, RestoreDialog } from './change-dialogs.js';
 import { EntryTable, viewLink } from './entry-table.js';
 import { FileDialog, type Action } from './file-dialog.js';
 import { MoveDialog, RenameDialog } from './move-dialogs.js';
-import { shownName } from './names.js';
+import { shownName, type Path } from './names.js';
 import { usePages } from './pages.js';
 import { ShareDialog } from './share-dialog.js';
 import { hasCode, type FileSource, type Item, type View } from './source.js';
@@ -29,8 +29,14 @@ interface FolderProps {
   readonly onGoTo: () => void;
 }
 
-function Breadcrumbs({ view, top }: Pick<FolderProps, 'view' | 'top'>) {
-  const names = [top, ...view.path.map(shownName)];
+interface BreadcrumbsProps {
+  readonly top: string;
+  readonly path: Path;
+  readonly linkTo: (path: Path) => string;
+}
+
+export function Breadcrumbs({ top, path, linkTo }: BreadcrumbsProps) {
+  const names = [top, ...path.map(shownName)];
   const current = useRef<HTMLSpanElement>(null);
   useEffect(() => {
     // The link that led here is gone, so the keyboard continues from the folder's name.
@@ -41,9 +47,8 @@ function Breadcrumbs({ view, top }: Pick<FolderProps, 'view' | 'top'>) {
       <ol>
         {names.map((name, depth) => (
           <li key={depth}>
-            {depth < view.path.length ? (
-              // The folders above may be outside the bucket, where no deleted files can be listed.
-              <a href={viewLink({ ...view, deleted: false }, view.path.slice(0, depth))}>
+            {depth < path.length ? (
+              <a href={linkTo(path.slice(0, depth))}>
                 <bdi>{name}</bdi>
               </a>
             ) : (
@@ -55,6 +60,23 @@ function Breadcrumbs({ view, top }: Pick<FolderProps, 'view' | 'top'>) {
         ))}
       </ol>
     </nav>
+  );
+}
+
+interface MoreEntriesProps {
+  readonly count: number;
+  readonly isBusy: boolean;
+  readonly onMore: () => void;
+}
+
+export function MoreEntries({ count, isBusy, onMore }: MoreEntriesProps) {
+  return (
+    <div class="folder-more">
+      <span class="muted small">These are the first {formatCount(count)}.</span>
+      <Button busy={isBusy} onClick={onMore}>
+        Show more
+      </Button>
+    </div>
   );
 }
 
@@ -137,6 +159,8 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
       ),
     [load.data],
   );
+  // The folders above may be outside the bucket, where no deleted files can be listed.
+  const linkAbove = (path: Path) => viewLink({ ...view, deleted: false }, path);
   const dialog = open && { source, item: open.item, onClose: () => setOpen(undefined), onChanged: load.reload };
   const renderDialog = () => {
     if (open === undefined || dialog === undefined) return null;
@@ -150,7 +174,7 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
   return (
     <Card flush>
       <div class="folder-bar">
-        <Breadcrumbs view={view} top={top} />
+        <Breadcrumbs top={top} path={view.path} linkTo={linkAbove} />
         <div class="folder-tools">
           {(isVersioned.current || view.deleted) && (
             <Checkbox
@@ -177,14 +201,7 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
         <Nothing source={source} view={view} prefix={prefix} />
       )}
       {count > 0 && table}
-      {load.data !== undefined && more !== undefined && (
-        <div class="folder-more">
-          <span class="muted small">These are the first {formatCount(count)}.</span>
-          <Button busy={isBusy} onClick={more}>
-            Show more
-          </Button>
-        </div>
-      )}
+      {load.data !== undefined && more !== undefined && <MoreEntries count={count} isBusy={isBusy} onMore={more} />}
       {renderDialog()}
     </Card>
   );

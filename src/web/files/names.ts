@@ -19,6 +19,8 @@ export function escapeName(name: string): string {
   return name.replace(/[^\w.-]/gu, escapeCharacter);
 }
 
+export const escapePath = (path: Path): string => path.map(escapeName).join('/');
+
 /** Matches one escaped character of UTF-8, or else one escaped byte. */
 const ESCAPED = /%[cd][\da-f]%[89ab][\da-f]|%e[\da-f](?:%[89ab][\da-f]){2}|%f[0-4](?:%[89ab][\da-f]){3}|%[\da-f]{2}/gi;
 

@@ -1,7 +1,7 @@
 /** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
 import type { RemovalReport, TagsReport, UploadReport } from '../../frontend/console/files/messages.js';
 import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
-import { escapeName, type Path } from './names.js';
+import { escapeName, escapePath } from './names.js';
 import { objectOf, pathOf, type FileSource, type Item, type Listing } from './source.js';
 
 /** The progress bar moves once for each part. */
@@ -12,7 +12,6 @@ async function call<Answer>(method: string, route: string, query: Query, options
   return (await response.json()) as Answer;
 }
 
-const escapePath = (path: Path): string => path.map(escapeName).join('/');
 const fileQuery = (item: Item): Query => ({ path: escapePath(pathOf(item)), snapshot: item.view.snapshot });
 const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 

@@ -139,7 +139,9 @@ export function Checkbox(props: FieldProps<boolean>) {
           props.onChange(event.currentTarget.checked);
         }}
       />
-      <label for={attributes.id}>{props.label}</label>
+      <label for={attributes.id} class={props.hideLabel === true ? 'visually-hidden' : undefined}>
+        {props.label}
+      </label>
       {props.hint !== undefined && (
         <p id={attributes['aria-describedby']} class="hint">
           {props.hint}

@@ -279,9 +279,11 @@ async function backups(call: Call): Promise<void> {
     name,
     slotKey: await deriveSlotKey(systemRandom, new Secret(systemRandom.bytes(256))),
   });
+  await call('backup-confirm', { name });
   await call('backup-sheet', { name });
   await call('backup-check', { name });
   await call('backup-points', { name });
+  await call('backup-files', { name });
   await call('backup-restore', { name, into: '/from-store' });
   await call('backup-list', {});
   for (const verb of ['receive-token', 'receive-abort'] as const) await call(verb, { into: '/from-store' });

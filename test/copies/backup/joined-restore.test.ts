@@ -2,10 +2,14 @@
  * Tests the restore of a cluster's backup as one tree. Every partition has a version of every key, as if moves had left
  * them behind, so the content shows whose point has supplied a key.
  */
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { type Layout, rangeOf, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
+import { BackupReader } from '../../../src/copies/backup/browse/backup-reader.js';
+import { RepositoryDestination } from '../../../src/copies/backup/repository-destination.js';
 import { partAddress } from '../../../src/copies/backup/transfer/part-address.js';
 import { restoreCluster, type RestoreOptions } from '../../../src/copies/backup/restore.js';
 import type { ReceiveResult } from '../../../src/copies/backup/results.js';
@@ -15,7 +19,9 @@ import { toBytes } from '../../../src/engine/objects/keys.js';
 import { checkRows } from '../../engine/namespace/check.js';
 import type { Test } from '../../engine/namespace/fixture.js';
 import { BucketRig, contentOfReader, owner } from '../../engine/objects/fixture.js';
-import { definerOf, type Machine, World } from './machines.js';
+import { extracted, newWork, pathsIn, scratch } from './browse/support.js';
+import { definerOf, type Machine, World, STORE } from './machines.js';
+import { TestBackup } from './repository/support.js';
 
 const ADDRESS = 'ssh://vault/tank/copy';
 const KEYS = [
@@ -97,6 +103,23 @@ class Cluster {
       );
       await machine.copy();
     }
+  }
+
+  /** Copies the newest state of each partition to a repository, and returns a reader of those. */
+  async reader(): Promise<BackupReader> {
+    const stores: TestBackup[] = [];
+    for (const machine of this.machines) {
+      this.world.store = await TestBackup.create();
+      stores.push(this.world.store);
+      await machine.perform(undefined, (work) => machine.remove('b', false, work));
+      await machine.define({}, STORE);
+      await machine.copy();
+    }
+    const connect = async (address: string) => {
+      const store = stores[Number(address.at(-1))] ?? (await TestBackup.create());
+      return new RepositoryDestination(await store.open(), newWork());
+    };
+    return new BackupReader(connect, STORE, 0);
   }
 
   restore(machine: Machine, more: Partial<RestoreOptions> = {}): Promise<ReceiveResult> {
@@ -236,4 +259,25 @@ void t.test("a restore leaves out the points of another cluster, and charges a b
   await fresh.pool.namespace.ownerQuotas.settled();
   t.ok((fresh.pool.namespace.metadataStore.ownerQuotas.rows.get('user:ann')?.usedBytes ?? 0) > 0);
   await checkRows(fresh.pool.index);
+});
+
+t.test('the joined tree is listed and extracted without a pool', async (t) => {
+  const cluster = await Cluster.create(t);
+  await cluster.machines[1]?.write('loose');
+  await cluster.copy(layoutOf(['a/b/', 1], ['d/e/g', 2], ['k2', 0]));
+  const connect = async (address: string) =>
+    new SshDestination(parseSshAddress(address), cluster.vault.connect(), newWork());
+  for (const reader of [new BackupReader(connect, ADDRESS), await cluster.reader()]) {
+    const to = await scratch(t);
+    t.match(await extracted(reader, to), { problem_count: 0 });
+    t.equal(await readFile(join(to, 'box/d/e/f'), 'utf8'), 'new 1');
+    t.equal(await readFile(join(to, 'box/d/e/g'), 'utf8'), 'new 2');
+    const point = await reader.open({});
+    for (const path of [[], ['box'], ['box', 'd'], ['box', 'd', 'e'], ['partition-1']]) {
+      const names = await readdir(join(to, ...path), 'latin1');
+      t.same(await pathsIn(point, path, 1), names.map((name) => join('/', ...path, name)).sort());
+    }
+    t.same(await pathsIn(point, ['box', 'k1']), ['/box/k1']);
+    await reader.close();
+  }
 });

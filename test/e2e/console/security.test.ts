@@ -65,7 +65,7 @@ const user = await signIn(aliceKey);
 const unused = {} as never;
 const routes = [
   ...ownRoutes(unused, unused),
-  ...new FileRoutes({ namespace: unused, clock: unused, random: unused }).routes,
+  ...new FileRoutes({ namespace: unused, clock: unused, random: unused, backend: unused }).routes,
 ];
 
 t.test('every route but /healthz needs a session, and the cookie alone opens no API', async (t) => {

@@ -10,6 +10,8 @@ import type { Output } from '../../shared/output.js';
 import { needsConfirmation } from '../../shared/parameters.js';
 import { formatTime, present } from '../../shared/values.js';
 import { add } from './add.js';
+import { find, ls } from './browse.js';
+import { extract } from './extract.js';
 import { changeKey, testKey } from './keys.js';
 import { list } from './list.js';
 import { existingPath } from './places.js';
@@ -126,17 +128,19 @@ const forget = remoteCommand('forget', "remove points in time from a backup's re
     ...BACKUP,
     '[POINT]': 'a point as "ostraka backup list" names it',
     '--damaged': 'all points that do not restore completely',
+    '--last-copy': 'also remove a point that holds the last copy of some files',
     '--yes': 'make the change',
   },
   help: `
 A damaged point still restores its other files, and this command gives those up.
-The last copy and the last good copy always stay.`,
+It frees their space at once. Without --last-copy, a point stays unless a later
+intact point of the same pool holds its directories.`,
   examples: ['photos cloud 17 --yes', 'photos cloud --damaged --yes'],
-}).action(async ({ output, pool, open, usage }, { backup: name, point, damaged = false, yes }) => {
+}).action(async ({ output, pool, open, usage }, { backup: name, point, damaged = false, lastCopy, yes }) => {
   if ((point === undefined) !== damaged) usage('give either a point or --damaged');
   if (!yes) throw needsConfirmation('The files that only these points have would be deleted permanently.');
   const { forgot } = await open(async (client) => {
-    await client.request({ verb: 'backup-forget', name, points: point === undefined ? 'damaged' : [point] });
+    await client.request({ verb: 'backup-forget', name, points: point === undefined ? 'damaged' : [point], lastCopy });
     return outcomeOf(client, progressBar(output));
   });
   const result = must(forgot, 'a finished removal has a result');
@@ -144,6 +148,23 @@ The last copy and the last good copy always stay.`,
   output.line(`Removed ${plural(result.removed_points, 'point')} from backup "${name}".`);
   output.result({ pool, name, ...result });
   if (point !== undefined && result.removed_points === 0) process.exitCode = exitCodes.refused.code;
+});
+
+const confirm = remoteCommand('confirm', 'let points and snapshots expire again after most files have changed', {
+  span: 'each',
+  takes: BACKUP,
+  help: `
+If most files vanish or change between two runs, the backup raises an alert. Its
+points, and the pool's snapshots from before, then do not expire. Restore what
+you miss before you confirm the change.`,
+  examples: ['photos cloud'],
+}).action(async ({ output, ask }, { backup: name }) => {
+  const { confirmed } = await ask({ verb: 'backup-confirm', name });
+  output.line(
+    confirmed
+      ? `The change is confirmed. The next run of backup "${name}" lets its points expire again.`
+      : `Backup "${name}" has no change to confirm.`,
+  );
 });
 
 const remove = remoteCommand('remove', 'stop making a backup, and keep what its destination has', {
@@ -184,4 +205,22 @@ Example:
   ostraka backup add photos vault --to ssh://vault/tank/photos --every 1h
   ostraka backup run photos vault
   ostraka backup restore photos --from vault --into old --at yesterday`,
-}).of([add, set, run, list, check, restore, sheet, testKey, changeKey, forget, remove, promote, serve]);
+}).of([
+  add,
+  set,
+  run,
+  list,
+  check,
+  ls,
+  find,
+  restore,
+  extract,
+  sheet,
+  testKey,
+  changeKey,
+  forget,
+  confirm,
+  remove,
+  promote,
+  serve,
+]);

@@ -1,19 +1,17 @@
 /** `ostraka backup list`: shows the backups and mirrors of a pool, or the points in time at a destination. */
 import { allItems } from '../../../admin/paging.js';
-import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
 import { backupWarnings, copiedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/backup/backup-report.js';
 import { shortId } from '../../../copies/backup/choose-point.js';
 import { isAtRisk } from '../../../copies/backup/damage-text.js';
-import { Meter } from '../../../copies/backup/meter.js';
 import { normaliseDestination, withDestination } from '../../../copies/backup/open-destination.js';
 import type { PointReport } from '../../../copies/backup/results.js';
-import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
-import { KEY_FILE, ownCredentials, refuseKey, unlock, warnOfUnreadKey } from './places.js';
+import { accessTo, directOptions } from './direct.js';
+import { KEY_FILE, warnOfUnreadKey } from './places.js';
 
 function stateOf(backup: BackupReport): string {
   const { running, last_failure: failure, overdue, last_good: good, damage } = backup;
@@ -24,6 +22,8 @@ function stateOf(backup: BackupReport): string {
   if (isAtRisk(backup)) return 'at risk';
   if (failure !== null) return 'failed';
   if (overdue) return 'overdue';
+  if (backup.mass_change) return 'held';
+  if (backup.is_away) return 'away';
   return good === null ? 'new' : 'ok';
 }
 
@@ -33,7 +33,7 @@ function backupRow(backup: BackupReport): Cell[] {
   return [
     name,
     copiedText(backup),
-    interval,
+    backup.time_of_day === undefined ? interval : `${interval} at ${backup.time_of_day}`,
     keep ?? 'all',
     good === null ? 'none' : formatSince(good.at),
     !backup.verified_at ? 'not yet' : formatSince(backup.verified_at),
@@ -72,28 +72,14 @@ function printCopies({ output, pool }: Session, { backups, replicas }: CopiesRep
 
 /** This process contacts the destination itself, so a new machine needs no pool yet. */
 async function pointsAt(session: Session, address: string, file: string | undefined): Promise<PointReport[]> {
-  const options = {
-    clock: systemClock,
-    random: systemRandom,
-    gauge: new Meter(systemClock),
-    signal: new AbortController().signal,
-  };
-  if (isSshAddress(address)) {
-    refuseKey(file);
-    return withDestination({ address }, options, (destination) => destination.points());
-  }
-
-  const credentials = ownCredentials(session, address);
-  const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
-  const found = await findRepository({ ...options, address, credentials });
-  const key = await unlock(session, found.header, file);
+  const found = await accessTo(session, address, file);
   if (found.address !== address) {
     session.output.note(
       'This is the backup of a cluster, and these are the points of partition 0. ' +
         'For another, add /partition-N to the path of the address.',
     );
   }
-  return withDestination({ address: found.address, credentials, key }, options, async (destination) => {
+  return withDestination(found, directOptions(), async (destination) => {
     for (const point of (await destination.unreadablePoints?.()) ?? []) {
       session.output.warning(`the record of point ${point} is missing or damaged.`);
     }

@@ -9,12 +9,28 @@ import { formatTime, nowMs } from '../../shared/values.js';
 import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock, pathFields, warnOfUnreadKey } from './places.js';
 import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
-function parseAt(text: string): number | undefined {
-  if (/^\s*(latest|newest|last)\s*$/i.test(text)) return undefined;
+function parseAt(text: string): number {
+  if (/^\s*(latest|newest|last)\s*$/i.test(text)) return Infinity;
   const moment = /^\s*yesterday\s*$/i.test(text) ? '1d' : text;
   const seconds = Math.floor(parsePast(moment, nowMs()) / 1000);
   return Math.max(0, seconds);
 }
+
+export const POINT_CHOICE = {
+  '--at <TIME>': {
+    about: 'the newest point at or before this time, such as "2031-05-17 14:30" or "2 days ago"',
+    parse: parseAt,
+  },
+  '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
+  '--source <ID>': {
+    about: 'the pool that was backed up, if the repository has points of several pools',
+    conflicts: ['point'],
+  },
+} as const;
+
+export const POINT_PATHS = {
+  '--path <PATH>': { ...repeated('only this directory or file, from the top of what was copied'), inPool: true },
+} as const;
 
 export const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
   span: 'named',
@@ -25,16 +41,8 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
       required: true,
     },
     '--into <DIR>': { about: 'a new or empty directory', inPool: true, required: true },
-    '--at <TIME>': {
-      about: 'the newest point at or before this time, such as "2031-05-17 14:30" or "2 days ago"',
-      parse: parseAt,
-    },
-    '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
-    '--source <ID>': {
-      about: 'the pool that was backed up, if the repository has points of several pools',
-      conflicts: ['point'],
-    },
-    '--path <PATH>': { ...repeated('only this directory or file, from the top of what was copied'), inPool: true },
+    ...POINT_CHOICE,
+    ...POINT_PATHS,
     ...KEY_FILE,
     ...LIMIT,
     '--accounts': 'also restore the S3 users, keys and policies',
@@ -66,7 +74,7 @@ The copy gives no additional user access to them, and you can delete it.`,
       verb: 'backup-restore',
       into: await newPath(session, client, given.into),
       ...pathFields(path),
-      at,
+      at: at === Infinity ? undefined : at,
       point,
       source,
       limit,

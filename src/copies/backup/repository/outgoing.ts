@@ -7,7 +7,7 @@ import { checksum } from '../../../base/native/checksums.js';
 import { type Included, includedState } from '../../../engine/namespace/api/included-paths.js';
 import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
 import { NO_FILES } from '../../../engine/namespace/api/missing-files.js';
-import type { Outgoing } from '../../../engine/namespace/api/mirrors.js';
+import type { BrowseScope, Outgoing } from '../../../engine/namespace/api/mirrors.js';
 import {
   type Change,
   CHANGE_DATA_BYTES_MAX,
@@ -32,6 +32,7 @@ const CHANGE_BYTES = 256;
 const ESTIMATED_NODES_MIN = 10_000;
 
 type Step = WalkStep | ShareChange;
+type Batches = AsyncGenerator<readonly Change[], void, undefined>;
 
 function bytesOf(step: Step): number {
   if (step.kind === 'piece') return step.extent?.bytes ?? 0;
@@ -100,13 +101,26 @@ class StoreOutgoing implements Outgoing {
     private readonly totals: Pick<Tree, 'nodes' | 'bytes'> | undefined,
   ) {}
 
-  async *changes(
-    from?: Position,
-    _mayReuse?: boolean,
-    mayShare = false,
-  ): AsyncGenerator<readonly Change[], void, undefined> {
+  changes(from?: Position, _mayReuse?: boolean, mayShare = false): Batches {
+    return this.#withData(new PointWalk(this.store, this.selection), from, mayShare);
+  }
+
+  browse(scope: BrowseScope): Batches {
+    const walk = new PointWalk(this.store, this.selection, scope);
+    return scope.withContent ? this.#withData(walk, undefined, false) : this.#withoutData(walk);
+  }
+
+  async *#withoutData(walk: PointWalk): Batches {
+    this.missing = walk.missing;
+    try {
+      for await (const steps of walk.steps()) yield steps.filter((step) => step.kind === 'node');
+    } catch (thrown) {
+      throw this.store.failureOf(thrown);
+    }
+  }
+
+  async *#withData(walk: PointWalk, from: Position | undefined, mayShare: boolean): Batches {
     const ahead: Promise<Change[][]>[] = [];
-    const walk = new PointWalk(this.store, this.selection);
     this.missing = walk.missing;
     try {
       for await (const window of this.#windows(from, mayShare, walk)) {

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import { type MissingFile, MissingList } from '../../../engine/namespace/api/missing-files.js';
+import type { BrowseScope } from '../../../engine/namespace/api/mirrors.js';
 import { isDirectory, isRegular, S_IFDIR } from '../../../engine/namespace/api/modes.js';
 import type { NodeAttributes, NodeId, Place, StructureChange } from '../../../engine/namespace/api/tree-changes.js';
 import { IdSet } from '../../../base/data/id-set.js';
@@ -116,6 +117,7 @@ export class PointWalk {
   constructor(
     private readonly store: RepositoryDependencies,
     private readonly selection: Selection,
+    private readonly scope?: BrowseScope,
   ) {}
 
   /** Adds the file whose steps were yielded last to `missing`. */
@@ -138,23 +140,25 @@ export class PointWalk {
     yield* this.#node(top, { kind: 'top' }, await ownRows(store, root, top), stack);
     if (only !== undefined) return yield* this.#node(only.id, only.place, await ownRows(store, root, only.id), []);
     yield* this.#below(stack);
-    if (!isPart && !this.#damaged.isEmpty) yield* this.#nameless();
+    if (!isPart && this.scope === undefined && !this.#damaged.isEmpty) yield* this.#nameless();
   }
 
   async *#below(stack: Directory[]): Steps {
-    const { store } = this;
+    const { store, scope } = this;
     const { root } = this.selection;
+    const endKind = scope === undefined ? ROW.end : ROW.version;
     for (let directory = stack.pop(); directory !== undefined; directory = stack.pop()) {
+      if (scope?.enters(directory.id, directory.path.length) === false) continue;
       await store.pause();
       const names = includedNames(this.selection.included, directory.path);
       const isKept = ({ place }: Link): boolean =>
         names === undefined || (place.kind === 'name' && names.has(place.name));
       const links: Link[] = [];
-      let from: string | undefined = directory.from ?? rowKey(directory.id, ROW.name);
+      let from: string | undefined = directory.from ?? this.#firstKey(directory);
       this.#above = directory.path;
       this.#place = { kind: 'top' };
       while (from !== undefined && links.length < ENTRIES_AT_ONCE) {
-        const page: Page = await store.trees.page(root, from, rowKey(directory.id, ROW.end), true);
+        const page: Page = await store.trees.page(root, from, rowKey(directory.id, endKind), true);
         if (page.isDamaged) this.#noteDamage(directory.id);
         const found = page.keys.map((key, at) => rows.decodeLink(key, page.values[at] ?? ''));
         links.push(...found.filter(isKept));
@@ -173,6 +177,11 @@ export class PointWalk {
       }
       stack.push(...directories.reverse());
     }
+  }
+
+  #firstKey({ id, path }: Directory): string {
+    const after = path.length === 0 ? this.scope?.after : undefined;
+    return rows.nameKey(id, after === undefined ? '' : `${after}\0`);
   }
 
   #noteDamage(id: NodeId): void {
@@ -256,8 +265,9 @@ export class PointWalk {
     if (attributes === undefined) return;
 
     const isFolder = isDirectory(attributes.mode);
+    const mayHaveLinks = !isFolder && only === undefined && this.scope === undefined;
     // The row that says whether the node has several links may begin the next leaf.
-    const hasLinks = !isFolder && only === undefined && rows.kindOf(first.keys[1] ?? first.next ?? '') === ROW.linked;
+    const hasLinks = mayHaveLinks && rows.kindOf(first.keys[1] ?? first.next ?? '') === ROW.linked;
     if (!isFolder && place.kind === 'top') throw new DecodeError('the top is no directory');
     if (this.#seen.has(id)) {
       if (isFolder || place.kind === 'top') throw new DecodeError('a directory has two links');
@@ -266,11 +276,13 @@ export class PointWalk {
     }
     if (isFolder || hasLinks) this.#seen.add(id);
     if (isFolder) directories.push({ id, path: this.#path });
+    const node: Step = { kind: 'node', id, place, attributes, base: 0, hasLinks };
+    if (this.scope?.withContent === false) return yield [node];
 
     let page = first;
     let end = 0;
     let hasGap = false;
-    for (let steps: Step[] = [{ kind: 'node', id, place, attributes, base: 0, hasLinks }]; ; steps = []) {
+    for (let steps: Step[] = [node]; ; steps = []) {
       // What a damaged page may have held must not read as a hole.
       const endGap = (offset: number): void => {
         if (hasGap && offset > end && isRegular(attributes.mode)) {

@@ -6,6 +6,7 @@ import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
 import type { SiteRequest, Site } from '../../s3/api/site.js';
 import type { RequestUri } from '../../s3/protocol/request-uri.js';
+import type { ArchiveSource, BackupSelection } from './archive-source.js';
 import type { Actor, LocalUser, Session } from './route.js';
 
 export interface AuditedAction {
@@ -51,7 +52,10 @@ export interface ConsoleBackend {
    * @throws S3Error
    */
   readonly forward?:
-    ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
+    | ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>)
+    | undefined;
+  /** Opens files of a point in one of the pool's backups. The caller must close the result. */
+  openBackup(selection: BackupSelection): Promise<ArchiveSource>;
   /** Resolves when the line is durable. */
   record(actor: Actor, action: AuditedAction): Promise<void>;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;

@@ -11,10 +11,10 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
-import type { EntryDetails, Path, PathStore } from '../../../engine/namespace/api/path-store.js';
-import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
+import type { Path } from '../../../engine/namespace/api/path-store.js';
+import type { ArchiveEntry, ArchiveSource } from '../api/archive-source.js';
 import type { Content } from '../api/route.js';
-import { shownPath, textOf } from './parameters.js';
+import { savedName, shownPath, textOf } from './parameters.js';
 
 /** The library keeps about 1 KiB for each entry, and passes over all earlier entries for each new one. */
 const ENTRIES_MAX = 50_000;
@@ -24,7 +24,7 @@ const PATHS_BYTES_MAX = 8 * MiB;
 const PATH_BYTES_MAX = 4095;
 /** The archives that are being listed or sent. With the limits above, they need less than 400 MiB. */
 const ARCHIVES_MAX = 4;
-/** The entries that are listed or added between two yields. */
+/** The entries that are added between two yields. */
 const STEP_ENTRIES = 100;
 /** What an entry takes in the central directory at most, apart from its name. */
 const RECORD_BYTES_MAX = 84;
@@ -34,60 +34,94 @@ interface Member {
   /** Its path in the archive. */
   readonly name: string;
   readonly type: number;
-  readonly details: EntryDetails;
+  readonly details: NonNullable<ArchiveEntry['details']>;
 }
 
 export interface ArchiveRequest {
-  readonly path: Path;
-  readonly snapshot: Snapshot | undefined;
+  /** The directory that the top of the archive stands for. */
+  readonly top: Path;
+  /** Without its extension. It has one character for each byte. */
+  readonly name: string;
+  /** If the source has nothing but one regular file, that is sent as it is. */
+  readonly unwrapsFile?: boolean;
+  readonly openSource: () => Promise<ArchiveSource>;
 }
 
 /**
  * ZIP takes only UTF-8, and its readers take a backslash for a separator, and a leading "C:" for a drive. Such bytes
  * become %XX.
  */
-function memberName(above: string, name: string): string {
+function memberName(path: Path): string {
   const escaped = (character: string): string => `%${(character.charCodeAt(0) & 0xff).toString(16).toUpperCase()}`;
-  return (above + textOf(name).replace(/[\\\p{Cs}]/gu, escaped)).replace(/^([a-z]):/i, '$1%3A');
+  return textOf(path.join('/'))
+    .replace(/[\\\p{Cs}]/gu, escaped)
+    .replace(/^([a-z]):/i, '$1%3A');
 }
 
 const tooLarge = (): never =>
   refuse(
     'E2BIG',
     'the folder has too many files for one archive',
-    'Download its folders one by one, or copy it from the mount.',
+    'Download its folders one by one, copy it from the mount, or restore it from its backup.',
   );
 
 export class Archives {
   #open = 0;
 
-  constructor(
-    private readonly paths: Pick<PathStore, 'list' | 'open'>,
-    private readonly clock: Pick<Clock, 'yield'>,
-  ) {}
+  constructor(private readonly clock: Pick<Clock, 'yield'>) {}
 
   /** Reports what would make `open` fail. */
   async check(request: ArchiveRequest): Promise<void> {
-    this.#admit();
-    await this.#members(request).finally(() => this.#open--);
+    const { close } = await this.#list(request);
+    await close();
   }
 
   /** @throws OperatingError ENOENT, ENOTDIR, E2BIG, EAGAIN; EIO or ENOKEY for a file that is known to be unreadable */
   async open(request: ArchiveRequest): Promise<Content> {
-    this.#admit();
-    try {
-      const members = await this.#members(request);
-      const { ZipFile } = (await import('yazl')).default;
-      const archive = new Archive(new ZipFile(), this.paths, request.snapshot);
+    const { ZipFile } = (await import('yazl')).default;
+    const { source, members, close } = await this.#list(request);
+    const [first] = members;
+    if (request.unwrapsFile === true && members.length === 1 && first?.type === S_IFREG) {
+      const { size } = first.details;
       return {
-        name: `${memberName('', request.path.at(-1) ?? 'files')}.zip`,
+        name: savedName(first.path),
+        size,
+        isSequential: true,
+        read: () => source.read(first.path, size),
+        close,
+      };
+    }
+    try {
+      const archive = new Archive(new ZipFile(), source);
+      return {
+        name: `${memberName([request.name])}.zip`,
         size: await archive.fill(members, this.clock),
         isSequential: true,
         read: () => archive.read(),
-        close: () => archive.close().finally(() => this.#open--),
+        // The archive waits for its read, which closing the source ends.
+        close: async () => void (await Promise.all([archive.close(), close()])),
       };
     } catch (error) {
+      await close();
+      throw error;
+    }
+  }
+
+  async #list({
+    top,
+    openSource,
+  }: ArchiveRequest): Promise<{ source: ArchiveSource; members: Member[]; close: () => Promise<void> }> {
+    this.#admit();
+    let source: ArchiveSource | undefined;
+    const close = async (): Promise<void> => {
       this.#open--;
+      await source?.close?.();
+    };
+    try {
+      source = await openSource();
+      return { source, members: await this.#members(source, top), close };
+    } catch (error) {
+      await close();
       throw error;
     }
   }
@@ -100,36 +134,25 @@ export class Archives {
   }
 
   /** Leaves out devices, sockets and named pipes, which have no content. */
-  async #members({ path: top, snapshot }: ArchiveRequest): Promise<Member[]> {
+  async #members(source: ArchiveSource, top: Path): Promise<Member[]> {
     const members = new Map<string, Member>();
-    const folders: Pick<Member, 'path' | 'name'>[] = [{ path: top, name: '' }];
     let pathsBytes = 0;
-    for (const folder of folders) {
-      let after: string | undefined = '';
-      while (after !== undefined) {
-        const page = await this.paths.list(folder.path, { prefix: '', after, limit: STEP_ENTRIES }, snapshot);
-        for (const { type, details, ...entry } of page.entries) {
-          if (type !== S_IFDIR && type !== S_IFREG && type !== S_IFLNK) continue;
-          const path = [...folder.path, entry.name];
-          const name = memberName(folder.name, entry.name);
-          if (details === undefined) refuse('EIO', `${shownPath(path)} is damaged`);
-          if (details.hasCustomerKey) {
-            refuse('ENOKEY', `${shownPath(path)} is encrypted with a key that only its S3 client has`);
-          }
-          if (Buffer.byteLength(name) > PATH_BYTES_MAX) {
-            refuse('ENAMETOOLONG', 'the folder has a path that is too long for an archive');
-          }
-          if (members.has(name)) {
-            refuse('EEXIST', `${shownPath(path)} would get the name of another file in the archive`);
-          }
-          pathsBytes += Buffer.byteLength(name) + top.length;
-          if (members.size >= ENTRIES_MAX || pathsBytes > PATHS_BYTES_MAX) tooLarge();
-          members.set(name, { path, name, type, details });
-          if (type === S_IFDIR) folders.push({ path, name: `${name}/` });
-        }
-        after = page.next;
-        await this.clock.yield();
+    for await (const { path, type, details } of source.entries()) {
+      if (path.length === top.length || (type !== S_IFDIR && type !== S_IFREG && type !== S_IFLNK)) continue;
+      const name = memberName(path.slice(top.length));
+      if (details === undefined) refuse('EIO', `${shownPath(path)} is damaged`);
+      if (details.hasCustomerKey) {
+        refuse('ENOKEY', `${shownPath(path)} is encrypted with a key that only its S3 client has`);
       }
+      if (Buffer.byteLength(name) > PATH_BYTES_MAX) {
+        refuse('ENAMETOOLONG', 'the folder has a path that is too long for an archive');
+      }
+      if (members.has(name)) {
+        refuse('EEXIST', `${shownPath(path)} would get the name of another file in the archive`);
+      }
+      pathsBytes += Buffer.byteLength(name) + top.length;
+      if (members.size >= ENTRIES_MAX || pathsBytes > PATHS_BYTES_MAX) tooLarge();
+      members.set(name, { path, name, type, details });
     }
     return [...members.values()];
   }
@@ -142,8 +165,7 @@ class Archive {
 
   constructor(
     private readonly zip: ZipFile,
-    private readonly paths: Pick<PathStore, 'open'>,
-    private readonly snapshot: Snapshot | undefined,
+    private readonly source: ArchiveSource,
   ) {
     this.#output = must(
       zip.outputStream instanceof PassThrough ? zip.outputStream : undefined,
@@ -187,16 +209,9 @@ class Archive {
     });
   }
 
-  async *#pieces(path: Path, size: number): AsyncGenerator<Buffer, void, undefined> {
+  async *#pieces(path: Path, size: number): AsyncGenerator<Uint8Array, void, undefined> {
     try {
-      const reader = await this.paths.open(path, this.snapshot);
-      try {
-        if (reader.size !== size) refuse('ESTALE', 'the file has changed since it was listed');
-        // The streams keep a piece for longer than the reader does.
-        for await (const piece of reader.read(0, size)) yield Buffer.from(piece);
-      } finally {
-        await reader.close();
-      }
+      yield* this.source.read(path, size);
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       throw new OperatingError(code, `the archive cannot be completed: ${message}`, { cause: thrown });

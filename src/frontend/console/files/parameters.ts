@@ -38,3 +38,8 @@ export function pathOf(call: Call, parameter = 'path'): Path {
 export function shownPath(path: Path): string {
   return `/${printable(textOf(path.join('/')))}`;
 }
+
+/** Returns the name under which a browser saves a file. */
+export function savedName(path: Path): string {
+  return textOf(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
+}

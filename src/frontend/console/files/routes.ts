@@ -5,16 +5,20 @@
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, KEY_BYTES_MAX } from '../../../base/limits.js';
+import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
 import { needsCustomerKey, type ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { PathStore } from '../../../engine/namespace/api/path-store.js';
 import type { Snapshot, SnapshotStore } from '../../../engine/namespace/api/snapshots.js';
 import { parseVersionId } from '../../../engine/namespace/api/version-ids.js';
 import { objectTags } from '../../s3/protocol/tags.js';
+import type { BackupSelection } from '../api/archive-source.js';
 import type { Answer, Call, Route } from '../api/route.js';
-import { Archives } from './archives.js';
+import type { ConsoleBackend } from '../api/server.js';
+import { type ArchiveRequest, Archives } from './archives.js';
+import { FolderSource } from './folder-source.js';
 import { listDirectory, listWithDeleted } from './listing.js';
 import type { RemovalReport, TagsReport, UploadReport } from './messages.js';
-import { bytesOf, count, pathOf, required, shownPath, textOf } from './parameters.js';
+import { bytesOf, count, pathOf, required, savedName, shownPath } from './parameters.js';
 import { Uploads } from './uploads.js';
 
 /** The entries that one request removes. The browser repeats the request, so it can show progress and stop. */
@@ -24,6 +28,16 @@ export interface FileRoutesOptions {
   readonly namespace: { readonly paths: PathStore; readonly objects: ObjectStore; readonly snapshots: SnapshotStore };
   readonly clock: Pick<Clock, 'after' | 'yield'>;
   readonly random: Random;
+  readonly backend: Pick<ConsoleBackend, 'openBackup'>;
+}
+
+/** `names` are entries of the directory `path`, separated by slashes. Without any, the directory is meant. */
+function selectionOf(call: Call): BackupSelection {
+  const top = pathOf(call);
+  const names = [...new Set(pathOf(call, 'names'))];
+  if (names.length > INCLUDED_PATHS_MAX) refuse('E2BIG', `more than ${INCLUDED_PATHS_MAX} entries are selected`);
+  const paths = names.length === 0 ? [top] : names.map((name) => [...top, name]);
+  return { backup: required(call, 'backup'), point: required(call, 'point'), paths };
 }
 
 export class FileRoutes {
@@ -32,10 +46,11 @@ export class FileRoutes {
   readonly #uploads: Uploads;
   readonly #archives: Archives;
 
-  constructor({ namespace, clock, random }: FileRoutesOptions) {
+  constructor(private readonly options: FileRoutesOptions) {
+    const { namespace, clock, random } = options;
     this.#namespace = namespace;
     this.#uploads = new Uploads(namespace.paths, clock, random);
-    this.#archives = new Archives(namespace.paths, clock);
+    this.#archives = new Archives(clock);
     const route = (method: Route['method'], name: string, run: Route['run']): Route => {
       return { method, path: `/api/files/${name}`, access: 'operator', ofPartition: true, run };
     };
@@ -47,9 +62,9 @@ export class FileRoutes {
       { ...route('GET', 'content', (call) => this.#content(call)), content: true },
       { ...route('GET', 'version', (call) => this.#version(call)), content: true },
       { ...route('GET', 'archive', (call) => this.#archive(call)), content: true },
-      json('GET', 'archive-check', (call) =>
-        this.#archives.check({ path: pathOf(call), snapshot: this.#snapshot(call) }),
-      ),
+      json('GET', 'archive-check', (call) => this.#archives.check(this.#folderRequest(call))),
+      { ...route('GET', 'backup', (call) => this.#fromBackup(call)), content: true },
+      json('GET', 'backup-check', (call) => this.#archives.check(this.#backupRequest(call))),
       json('POST', 'upload', (call) => this.#beginUpload(call)),
       json('PUT', 'upload', (call) => this.#uploads.write(this.#upload(call), count(call, 'offset'), call.body())),
       json('DELETE', 'upload', (call) => this.#uploads.cancel(this.#upload(call))),
@@ -96,7 +111,7 @@ export class FileRoutes {
     const path = pathOf(call);
     call.audit('file-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
     const reader = await this.#namespace.paths.open(path, this.#snapshot(call));
-    const name = textOf(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
+    const name = savedName(path);
     return {
       content: { name, size: reader.size, read: (start, end) => reader.read(start, end), close: () => reader.close() },
     };
@@ -105,7 +120,32 @@ export class FileRoutes {
   async #archive(call: Call): Promise<Answer> {
     const path = pathOf(call);
     call.audit('folder-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
-    return { content: await this.#archives.open({ path, snapshot: this.#snapshot(call) }) };
+    return { content: await this.#archives.open(this.#folderRequest(call)) };
+  }
+
+  #folderRequest(call: Call): ArchiveRequest {
+    const top = pathOf(call);
+    const source = new FolderSource(this.#namespace.paths, this.options.clock, top, this.#snapshot(call));
+    return { top, name: top.at(-1) ?? 'files', openSource: async () => source };
+  }
+
+  async #fromBackup(call: Call): Promise<Answer> {
+    const { backup, point, paths } = selectionOf(call);
+    call.audit('backup-download', { backup, point, paths: paths.map(shownPath) });
+    return { content: await this.#archives.open(this.#backupRequest(call)) };
+  }
+
+  #backupRequest(call: Call): ArchiveRequest {
+    const top = pathOf(call);
+    const selection = selectionOf(call);
+    const isSingle = selection.paths.length === 1;
+    const named = (isSingle ? selection.paths[0] : undefined) ?? top;
+    return {
+      top,
+      name: named.at(-1) ?? 'files',
+      unwrapsFile: named.length > top.length,
+      openSource: () => this.options.backend.openBackup(selection),
+    };
   }
 
   async #version(call: Call): Promise<Answer> {

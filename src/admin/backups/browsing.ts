@@ -1,0 +1,100 @@
+/**
+ * Looks into the points of a pool's own backups. No operation returns the content of a file, so no token can read any.
+ * Only the console's operator downloads, who may also read the pool's own files.
+ */
+import * as v from 'valibot';
+import { Deferred } from '../../base/async/waiting.js';
+import { about, text } from '../../base/data/schemas.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
+import { NAME_BYTES_MAX } from '../../base/limits.js';
+import type { BackupService } from '../../copies/backup/backup-service.js';
+import type { OpenPoint } from '../../copies/backup/browse/backup-reader.js';
+import { fileReportSchema } from '../../copies/backup/browse/file-report.js';
+import { openDestination } from '../../copies/backup/open-destination.js';
+import { incompleteSchema, pointReportSchema } from '../../copies/backup/results.js';
+import type { Work } from '../../copies/backup/site.js';
+import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import type { ArchiveSource, BackupSelection } from '../../frontend/console/api/archive-source.js';
+import { operation } from '../api/operation.js';
+import { namesOf, path } from './fields.js';
+
+async function withPoint<T>(
+  backups: BackupService,
+  { name, point }: { readonly name: string; readonly point?: string | undefined },
+  work: Work,
+  use: (point: OpenPoint) => Promise<T>,
+): Promise<T> {
+  const { id, random, cluster } = backups.site;
+  const { target, whole, lastState } = await backups.definitions.get(name);
+  if (isSshAddress(target.address)) {
+    refuse(
+      'ENOTSUP',
+      'another pool lists its files only by sending all their data',
+      'Look at the snapshots on that machine, or use "ostraka backup ls".',
+    );
+  }
+  const { BackupReader } = await import('../../copies/backup/browse/backup-reader.js');
+  const partition = whole === undefined ? undefined : (cluster?.partition ?? 0);
+  const connect = (address: string) => openDestination({ ...target, address }, { ...work, random });
+  const reader = new BackupReader(connect, whole ?? target.address, partition);
+  try {
+    return await use(await reader.open({ point, source: id, lastState }));
+  } finally {
+    await reader.close();
+  }
+}
+
+/** The point stays open until the result is closed, or the daemon stops. */
+export async function openSelection(
+  backups: BackupService,
+  { backup: name, point, paths }: BackupSelection,
+): Promise<ArchiveSource> {
+  const { Selection } = await import('../../copies/backup/browse/selection.js');
+  const closer = new AbortController();
+  const close = async (): Promise<void> => {
+    closer.abort();
+    await held.catch(ignoreFailure);
+  };
+  const opened = new Deferred<OpenPoint>();
+  const held = backups.perform(closer.signal, (work) =>
+    withPoint(backups, { name, point }, work, async (open) => {
+      work.signal.throwIfAborted();
+      opened.resolve(open);
+      await new Promise((resolve) => work.signal.addEventListener('abort', resolve));
+      return open;
+    }),
+  );
+  return new Selection(await Promise.race([opened.promise, held]), paths, close);
+}
+
+export const browseOperations = [
+  operation({
+    name: 'backup-files',
+    summary: "List a directory of a point in a backup's repository, by the bytes of the names",
+    route: 'one',
+    access: 'console',
+    changes: false,
+    request: {
+      name: text,
+      point: about('A point as `backup-points` names it. The default is the newest of this pool.', v.optional(text)),
+      path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
+      after: about('Lists only the names after this one.', v.optional(v.pipe(text, v.maxLength(NAME_BYTES_MAX)))),
+    },
+    answer: v.object({
+      point: pointReportSchema,
+      items: v.array(fileReportSchema),
+      next: about('The `after` of the next page.', v.nullable(text)),
+      incomplete: about('What damage keeps from being listed.', v.optional(incompleteSchema)),
+    }),
+    async run({ backups }, request, { connection }) {
+      const names = namesOf(request.path);
+      const { directoryPage } = await import('../../copies/backup/browse/directory-page.js');
+      return backups.perform(connection, (work) =>
+        withPoint(backups, request, work, async (point) => {
+          const page = await directoryPage(point, names, request.after);
+          return { point: point.report, ...page };
+        }),
+      );
+    },
+  }),
+];

@@ -1,0 +1,78 @@
+/** Opens a backup by its address. The command contacts the destination itself, so it needs no pool. */
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
+import type { BackupReader } from '../../../copies/backup/browse/backup-reader.js';
+import type { DestinationAccess } from '../../../copies/backup/definitions.js';
+import type { DestinationOptions } from '../../../copies/backup/destination.js';
+import { Meter } from '../../../copies/backup/meter.js';
+import { normaliseDestination, openDestination } from '../../../copies/backup/open-destination.js';
+import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import type { Session } from '../../shared/command.js';
+import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
+import { progressBar } from './transfers.js';
+
+const PROGRESS_MS = 200;
+
+export const FROM_ADDRESS = {
+  '--from <ADDRESS>': {
+    about: 'an ssh:// or s3:// address, or the path of a directory',
+    parse: normaliseDestination,
+    required: true,
+  },
+  ...KEY_FILE,
+} as const;
+
+export function directOptions(): DestinationOptions {
+  return {
+    clock: systemClock,
+    random: systemRandom,
+    gauge: new Meter(systemClock),
+    signal: new AbortController().signal,
+  };
+}
+
+/** For the repositories of a cluster, the result has the address of partition 0. */
+export async function accessTo(
+  session: Session,
+  address: string,
+  file: string | undefined,
+): Promise<DestinationAccess> {
+  if (isSshAddress(address)) {
+    refuseKey(file);
+    return { address };
+  }
+  const credentials = ownCredentials(session, address);
+  const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
+  const found = await findRepository({ ...directOptions(), address, credentials });
+  return { address: found.address, credentials, key: await unlock(session, found.header, file) };
+}
+
+interface Source {
+  readonly from: string;
+  readonly backupKeyFile: string | undefined;
+  readonly limit?: number | undefined;
+}
+
+/** It shows the progress of a transfer, and why a request is repeated. */
+export async function withReader<T>(
+  session: Session,
+  { from, backupKeyFile, limit }: Source,
+  use: (reader: BackupReader, options: DestinationOptions) => Promise<T>,
+): Promise<T> {
+  const access = await accessTo(session, from, backupKeyFile);
+  const options = { ...directOptions(), limit };
+  const { BackupReader } = await import('../../../copies/backup/browse/backup-reader.js');
+  const partition = access.address === from ? undefined : 0;
+  const reader = new BackupReader((address) => openDestination({ ...access, address }, options), from, partition);
+  const show = progressBar(session.output);
+  const stop = repeatEvery(systemClock, PROGRESS_MS, () => {
+    const progress = options.gauge.report();
+    if (progress.step !== 'connecting' || progress.retrying !== undefined) show(progress);
+  });
+  try {
+    return await use(reader, options);
+  } finally {
+    stop();
+    await reader.close();
+  }
+}

@@ -1,0 +1,135 @@
+/** Searches points for files, and joins the successive points that have the same version of one. */
+import { asOperatingError, refuse } from '../../../base/errors.js';
+import { MiB } from '../../../base/limits.js';
+import type { Path } from '../../../engine/namespace/api/path-store.js';
+import type { PointChoice } from '../choose-point.js';
+import type { Incomplete, PointReport } from '../results.js';
+import type { BackupReader, OpenPoint } from './backup-reader.js';
+import { type FileReport, reportOf } from './file-report.js';
+import { Listing } from './listing.js';
+import type { Pattern } from './pattern.js';
+
+/** At this size the versions are handed out, so that a later point lists one again. That is after about 200,000. */
+const HELD_BYTES_MAX = 96 * MiB;
+/** About what a version takes apart from its path and its target. */
+const VERSION_BYTES = 400;
+
+export interface VersionReport extends FileReport {
+  readonly first_point: string;
+  readonly first_at: number;
+  readonly last_point: string;
+  readonly last_at: number;
+}
+
+export interface Search {
+  /** Without `point` and `at`, all points are searched. */
+  readonly choice: PointChoice;
+  readonly path: Path | undefined;
+  readonly pattern: Pattern | undefined;
+  readonly onProgress: (donePoints: number, points: number) => void;
+  /** Gets what could not be searched. */
+  readonly onGap: (point: string, gap: Incomplete) => void;
+}
+
+interface Version {
+  file: FileReport;
+  readonly nanoseconds: number;
+  readonly first: PointReport;
+  last: PointReport;
+}
+
+function isSame({ file, nanoseconds }: Version, other: Version): boolean {
+  if (file.type !== other.file.type) return false;
+  if (file.type === 'directory') return true;
+  const hasSameTime = file.modified_at === other.file.modified_at && nanoseconds === other.nanoseconds;
+  return hasSameTime && file.size === other.file.size && file.target === other.file.target;
+}
+
+class Versions {
+  bytes = 0;
+  readonly #byPath = new Map<string, Version[]>();
+
+  /** @param previous the point before that of the version */
+  add(version: Version, previous: string | undefined): void {
+    const { file } = version;
+    const known = this.#byPath.get(file.path);
+    const newest = known?.at(-1);
+    if (newest !== undefined && newest.last.point === previous && isSame(newest, version)) {
+      newest.file = file;
+      newest.last = version.last;
+      return;
+    }
+    if (known === undefined) this.#byPath.set(file.path, [version]);
+    else known.push(version);
+    this.bytes += VERSION_BYTES + 2 * (file.path.length + (file.target?.length ?? 0));
+  }
+
+  *take(): Generator<VersionReport, void, undefined> {
+    for (const path of [...this.#byPath.keys()].sort()) {
+      for (const { file, first, last } of this.#byPath.get(path) ?? []) {
+        yield { ...file, first_point: first.point, first_at: first.at, last_point: last.point, last_at: last.at };
+      }
+    }
+    this.#byPath.clear();
+    this.bytes = 0;
+  }
+}
+
+const wholeGap = (why: string): Incomplete => ({ count: 1, paths: [`/ (${why})`] });
+
+async function choicesOf(reader: BackupReader, { choice, onGap }: Search): Promise<PointChoice[]> {
+  if (choice.point !== undefined || choice.at !== undefined) return [choice];
+  const { source = '' } = choice;
+  const { readable, unreadable } = await reader.points();
+  for (const point of unreadable) onGap(point, wholeGap('its record is missing or damaged'));
+  const points = readable.filter(({ pool }) => pool?.startsWith(source.toLowerCase()) ?? true);
+  if (points.length + unreadable.length === 0) {
+    const what = readable.length === 0 ? 'in time' : `of the pool ${source}`;
+    refuse('ENOENT', `the backup has no point ${what}`, '"ostraka backup list --from ADDRESS" shows the points.');
+  }
+  return points.map(({ point }) => ({ point }));
+}
+
+async function* matchesIn(
+  point: OpenPoint,
+  { path, pattern, onGap }: Search,
+): AsyncGenerator<Version, void, undefined> {
+  const { report, lacking } = point;
+  const listing = await Listing.find(point, path ?? pattern?.start ?? []);
+  if (listing === undefined) {
+    if (lacking.length > 0) onGap(report.point, { count: lacking.length, paths: [...lacking] });
+    return;
+  }
+  for await (const entry of listing.entries({ withTop: true })) {
+    const file = reportOf(entry);
+    if (pattern?.matches(file.path, file.type === 'directory') === false) continue;
+    yield { file, nanoseconds: entry.attributes.mtime.nanoseconds, first: report, last: report };
+  }
+  const { incomplete } = listing;
+  if (incomplete !== undefined) onGap(report.point, incomplete);
+}
+
+/** Yields the versions by their paths, and those of one path oldest first. */
+export async function* findVersions(
+  reader: BackupReader,
+  search: Search,
+): AsyncGenerator<VersionReport, void, undefined> {
+  const choices = await choicesOf(reader, search);
+  const versions = new Versions();
+  for (const [done, choice] of choices.entries()) {
+    search.onProgress(done, choices.length);
+    try {
+      const point = await reader.open(choice);
+      for await (const version of matchesIn(point, search)) {
+        versions.add(version, choices[done - 1]?.point);
+        if (versions.bytes > HELD_BYTES_MAX) yield* versions.take();
+      }
+    } catch (thrown) {
+      // A point that is damaged, or has expired meanwhile, costs only itself (I16).
+      const { code, message } = asOperatingError(thrown);
+      if (choices.length === 1 || (code !== 'EBADMSG' && code !== 'ENOENT')) throw thrown;
+      search.onGap(choice.point ?? '', wholeGap(message));
+    }
+  }
+  yield* versions.take();
+}

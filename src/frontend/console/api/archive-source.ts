@@ -1,0 +1,24 @@
+/** The files of a download, which come from the pool or from a backup. Names have one character for each byte. */
+import type { EntryDetails, Path } from '../../../engine/namespace/api/path-store.js';
+
+export interface ArchiveEntry {
+  readonly path: Path;
+  /** The file type bits of the mode. */
+  readonly type: number;
+  /** It is undefined if the entry is damaged. */
+  readonly details: Omit<EntryDetails, 'protection'> | undefined;
+}
+
+export interface ArchiveSource {
+  /** A directory precedes its entries. */
+  entries(): AsyncGenerator<ArchiveEntry, void, undefined>;
+  /** Yields exactly `size` bytes, which the caller may keep. Files are read once, in the order of `entries`. */
+  read(path: Path, size: number): AsyncGenerator<Uint8Array, void, undefined>;
+  close?(): Promise<void>;
+}
+
+export interface BackupSelection {
+  readonly backup: string;
+  readonly point: string;
+  readonly paths: readonly Path[];
+}
