@@ -54,6 +54,27 @@ export const CHECKPOINT_BYTES_MAX = 1024 * MiB;
 /** It also follows after this time, for a slow sender. */
 export const CHECKPOINT_MS = 60_000;
 
+/** The chunks of this much data are hashed and looked up together. A transfer holds two such windows. */
+export const CHUNK_WINDOW_BYTES = 4 * MiB;
+/** A file counts as rewritten once this share of it has arrived as data, with nothing kept before that. */
+export const REWRITTEN_SHARE = 1 / 64;
+/** The index leaves out a chunk in more pieces. */
+export const CHUNK_EXTENTS_MAX = 1024;
+/** The new entries that gather before they become a table, which are about 13,000. */
+export const RECENT_ENTRY_BYTES = 512 * KiB;
+/** With these sizes, a page of a table and the filter of a section are each smaller than a frame. */
+export const TABLE_PAGE_BYTES = 4 * KiB;
+export const SECTION_CHUNKS = 8192;
+/** This holds all of an index with 1.5 million chunks, or the filters of 50 million. */
+export const TABLE_CACHE_BYTES = 64 * MiB;
+/** A table is merged with the newer ones once they have this multiple of its entries, or at once if it is tiny. */
+export const TABLE_GROWTH = 3;
+export const TABLE_CHUNKS_MIN = 32;
+/** Fewer entries than these are not worth reading all trees. */
+export const GARBAGE_CHUNKS_MIN = 1024;
+/** The bounds of the usable ranges that a transfer remembers, which is enough for 30,000 packs. */
+export const USABLE_CACHE_BOUNDS = 1_000_000;
+
 /** The requests at a time, which hide the latency of a distant store. */
 export const REQUESTS_MAX = 16;
 /** The content of one GET, and of all that run at a time. */

@@ -135,6 +135,9 @@ export class Check {
     }
     if (this.#omitsOldPoints) this.#newFindings.isSettled &&= known.isSettled;
 
+    // An interrupted transfer may have reused older packs that no point needs, and that were not examined.
+    if (state.head?.checkpoint !== undefined && !areOldPacksUnchanged) this.#newFindings.isSettled = false;
+
     const damagedPoints = await this.#findDamagedPoints(state, numbers, skipsKnownPacks ? known.damaged : []);
     // The sweep of another writer looks like damage.
     if (damagedPoints.length > 0) await log.assertLast(state.last);

@@ -24,6 +24,18 @@ import { PackBuilder } from './packs/pack-writer.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import { currentGenerations } from './retention.js';
 
+/**
+ * A sweep that has not ended may still run in another process, and free chunks that a new transfer would use. This
+ * repeats it, so that the other has nothing left to free.
+ */
+export async function stateAfterSweep(store: RepositoryDependencies): Promise<LogState> {
+  const state = await store.log.load();
+  if (state.head?.sweep === undefined) return state;
+  // Credentials that cannot delete must not stop the transfer.
+  await store.objects.tryToWrite(() => new Expiry(store, false).run([]).catch(store.rethrow));
+  return store.log.load();
+}
+
 export class Expiry {
   readonly #result = {
     removedPoints: 0,
@@ -38,7 +50,7 @@ export class Expiry {
 
   constructor(
     private readonly store: RepositoryDependencies,
-    private readonly isThorough: boolean,
+    private isThorough: boolean,
     private readonly marksMax = limits.MARKS_MAX,
   ) {}
 
@@ -50,9 +62,15 @@ export class Expiry {
     if (damaged !== undefined) {
       return { ...this.#result, obstacle: `the backup's object ${recordKey(damaged)} is damaged` };
     }
-    if (state.head?.checkpoint?.run !== undefined) {
-      const hasEndedTransfer = await this.#appendNote(state, {});
-      if (hasEndedTransfer) state = await this.#load();
+    this.isThorough ||= state.head?.sweep === 'thorough';
+    const sweep = this.isThorough ? 'thorough' : 'routine';
+    if (state.head?.sweep !== sweep) {
+      const noted = state.last + 1;
+      const isEmpty = state.points.size === 0 && state.head?.checkpoint === undefined;
+      const isNoted = await this.#appendNote(state, { sweep, chunks: isEmpty ? undefined : state.head?.chunks });
+      if (isNoted) state = await this.#load();
+      // A transfer that has begun since may use what this sweep would free.
+      if (isNoted && state.last !== noted) return this.#result;
     }
 
     const obstacle = await this.#sweep(state).catch(async (thrown: unknown) => {
@@ -64,7 +82,7 @@ export class Expiry {
     if (obstacle !== undefined) return { ...this.#result, obstacle };
 
     const garbage = this.#result.retainedBytes > 0 || this.#failure?.code === 'ENOSPC' ? 'expired' : 'none';
-    const changed: Partial<LogRecord> = { garbage, sweptSeconds: this.store.clock.now().seconds };
+    const changed: Partial<LogRecord> = { garbage, sweptSeconds: this.store.clock.now().seconds, sweep: undefined };
     if (wasFull) changed.points = expectedPoints(state).filter((number) => state.objects.has(number));
     await this.#appendNote(state, changed);
     if (this.#failure !== undefined) throw this.#failure;
@@ -88,12 +106,14 @@ export class Expiry {
    * full.
    */
   async #appendNote(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
-    const { checkpoint, garbage = 'none', sweptSeconds = 0 } = state.head ?? {};
+    const { checkpoint, garbage = 'none', sweptSeconds = 0, chunks, sweep } = state.head ?? {};
     const record = {
       checkpoint: checkpoint && { ...checkpoint, run: undefined },
       points: expectedPoints(state),
       garbage,
       sweptSeconds,
+      chunks,
+      sweep,
     };
     try {
       await this.store.log.append(state.last, { ...record, ...changed });
@@ -140,7 +160,7 @@ export class Expiry {
 
   #isDue({ head, points, last }: LogState): boolean {
     if (this.isThorough || head === undefined) return last > 0;
-    if (head.garbage === 'leftovers' || head.checkpoint?.run !== undefined) return true;
+    if (head.garbage === 'leftovers' || head.checkpoint?.run !== undefined || head.sweep !== undefined) return true;
     const isQuick = [...points.values()].every(({ tree }) => tree.nodes + tree.bytes / MiB <= limits.QUICK_SWEEP_ITEMS);
     const isLate = Math.abs(this.store.clock.now().seconds - head.sweptSeconds) >= limits.SWEEP_INTERVAL_SECONDS;
     return head.garbage === 'expired' && (isQuick || isLate);
@@ -167,7 +187,8 @@ export class Expiry {
     await inParallel(superseded, limits.REQUESTS_MAX, async (object) => {
       await store.objects.delete(object);
     });
-    for await (const marks of Marks.passes(store, roots, { marksMax: this.marksMax })) {
+    const extents = head?.chunks?.tables.flatMap((table) => table.extents);
+    for await (const marks of Marks.passes(store, roots, { extents, marksMax: this.marksMax })) {
       const sparse: ListedPack[] = [];
       for await (const page of listPacks(store.objects)) {
         const packs = page.filter(({ id }) => marks.isInPass(id) && runOf(id) < activeRun);

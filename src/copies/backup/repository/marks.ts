@@ -17,6 +17,8 @@ export interface MarkOptions {
   /** Leaves out the packs up to this run. Their nodes refer to no later pack, and are not read. */
   readonly afterRun?: number;
   readonly marksMax?: number | undefined;
+  /** Further metadata that is needed. */
+  readonly extents?: readonly Extent[] | undefined;
 }
 
 /** One pass. It knows all about the packs from `from` up to `to`, and nothing about the others. */
@@ -41,6 +43,7 @@ export class Marks {
     for (let from: PackId | undefined = firstPackId((options.afterRun ?? -1) + 1); from !== undefined;) {
       const marks: Marks = new Marks(from, options.marksMax ?? MARKS_MAX);
       await marks.#walk(store, roots, new Set(), options);
+      for (const extent of options.extents ?? []) marks.#mark(extent, true);
       yield marks;
       from = marks.#to;
     }

@@ -13,7 +13,7 @@ import { Check } from './check.js';
 import { Expiry } from './expiry.js';
 import { readFileRange } from './file-range.js';
 import { readHeader, repairHeader, writeHeader } from './header.js';
-import { beginIncoming } from './incoming.js';
+import { beginIncoming } from './begin-incoming.js';
 import { expectedPoints, type Manifest } from './log.js';
 import { Objects } from './packs/objects.js';
 import { ignoreDamage } from './packs/pack-reader.js';
@@ -202,7 +202,9 @@ function repositoryOf(
     barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreFailure),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
     check(options = {}) {
-      check = new Check(newDependencies(), header, options);
+      const suspects = [...(options.suspects ?? []), ...store.packs.suspects];
+      store.packs.suspects.clear();
+      check = new Check(newDependencies(), header, { ...options, suspects });
       return check.run().catch((thrown: unknown) => {
         check = undefined;
         return rethrow(thrown);

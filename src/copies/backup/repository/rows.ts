@@ -27,6 +27,8 @@ export interface Piece {
   readonly offset: number;
   readonly bytes: number;
   readonly extent: Extent | undefined;
+  /** The epoch of the index of chunks, if the piece has arrived as data. */
+  readonly epoch?: number | undefined;
 }
 
 export interface Link {
@@ -92,9 +94,11 @@ export const decodeBucket = (value: string): CarriedBucket => getBucket(readerOf
 /** A piece is found by its end, so the first row from this key on is the first piece that ends at `end` or later. */
 export const pieceKey = (id: NodeId, end: number): string => rowKey(id, ROW.content, numberText(end));
 
-export function encodePiece({ bytes, extent }: Piece): string {
+export function encodePiece({ bytes, extent, epoch }: Piece): string {
   if (extent === undefined) return textOf(scratch.reset().u8(0).varint(bytes));
-  return textOf(putExtent(scratch.reset().u8(1), extent));
+  putExtent(scratch.reset().u8(1), extent);
+  if (epoch !== undefined) scratch.varint(epoch);
+  return textOf(scratch);
 }
 
 export function decodePiece(key: string, value: string): Piece {
@@ -103,7 +107,7 @@ export function decodePiece(key: string, value: string): Piece {
   const bytes = extent?.bytes ?? reader.varint();
   const offset = numberAt(key, KEY_HEAD_BYTES) - bytes;
   if (bytes === 0 || offset < 0) throw new DecodeError('invalid range of a file');
-  return { offset, bytes, extent };
+  return { offset, bytes, extent, epoch: reader.remaining > 0 ? reader.varint() : undefined };
 }
 
 /** Returns the part of a piece between two offsets of the file. They must overlap it. */

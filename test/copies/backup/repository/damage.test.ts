@@ -213,7 +213,10 @@ t.test('no sweep runs while a manifest or a tree cannot be read, until its point
     const backup = start.copy();
     wreck(key)(backup.bucket);
     t.match(await (await backup.open()).expire([], { isThorough: true }), { obstacle: key });
-    t.same(backup.bucket.keys(), start.bucket.keys());
+    t.same(
+      start.bucket.keys().filter((each) => !backup.bucket.objects.has(each)),
+      [],
+    );
     t.ok((await (await backup.open()).expire([point])).freedBytes > CONTENT.a.length);
     t.match(await (await backup.open()).check(), { points: 1, problems: { length: 0 } });
   }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { MemoryBucket } from './memory-bucket.js';
-import { CONTENT, FILES, locateTop, restoredAll, save, twoPoints } from './support.js';
+import { CONTENT, file, FILES, locateTop, restoredAll, save, TestBackup, top, twoPoints, unlink } from './support.js';
 
 const DAY_SECONDS = 86_400;
 const lockedBucket = (): MemoryBucket =>
@@ -32,6 +32,18 @@ t.test('a point survives the loss of all that is not retained for as long as its
   }
   t.equal((await (await backup.open()).points()).length, 4, 'the points of seven days stay');
   t.ok(bucket.bytes() < CONTENT.a.length, 'the deleted file is freed in the end');
+});
+
+t.test('a point retains the old pack of a chunk that it reuses', async (t) => {
+  const backup = await TestBackup.create(lockedBucket());
+  const store = await backup.open();
+  await save(store, 'old', undefined, [top(), ...file(2, 'a', CONTENT.a)]);
+  backup.bucket.nowSeconds += 30 * DAY_SECONDS;
+  await save(store, 'without', 'old', [locateTop(), unlink(2, 'a')]);
+  const { addedBytes } = await save(store, 'again', 'without', [locateTop(), ...file(3, 'a', CONTENT.a)]);
+  t.ok(addedBytes < CONTENT.a.length / 10);
+  for (const key of backup.bucket.keys()) backup.bucket.purge(key);
+  t.same(await restoredAll(await backup.open()), { without: {}, again: { a: FILES.one.a } });
 });
 
 t.test('a retained point stays listed, and expires later', async (t) => {

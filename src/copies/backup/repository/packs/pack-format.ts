@@ -81,6 +81,16 @@ export function getExtent(reader: ByteReader): Extent {
   return { pack: reader.bytes(ID_BYTES).toString('hex'), offset: reader.varint(), bytes: reader.varint() };
 }
 
+/** Appends an extent to a list, or lengthens the last one if it continues that. */
+export function addExtent(extents: Extent[], next: Extent): void {
+  const last = extents.at(-1);
+  if (last?.pack === next.pack && last.offset + last.bytes === next.offset) {
+    extents[extents.length - 1] = { ...last, bytes: last.bytes + next.bytes };
+  } else {
+    extents.push(next);
+  }
+}
+
 export function* eachRange(ranges: Ranges): Generator<readonly [start: number, end: number], void, undefined> {
   for (let at = 0; at < ranges.length; at += 2) yield [ranges[at] ?? 0, ranges[at + 1] ?? 0];
 }

@@ -192,7 +192,7 @@ export class PackReader {
   inspectAll(id: PackId): Promise<Inspection[]> {
     const known = this.#damaged.get(id);
     if (known !== undefined) return known;
-    if (this.suspects.size < limits.SUSPECTS_MAX) this.suspects.add(id);
+    this.suspect(id);
     const found = this.generationsOf(id).then((all) => inParallel(all, 1, (object) => this.inspect(object)));
     this.#damaged.set(id, found, { size: KiB });
     found.then(
@@ -206,6 +206,10 @@ export class PackReader {
       },
     );
     return found;
+  }
+
+  suspect(id: PackId): void {
+    if (this.suspects.size < limits.SUSPECTS_MAX) this.suspects.add(id);
   }
 
   forget(id: PackId): void {

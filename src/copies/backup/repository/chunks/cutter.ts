@@ -1,0 +1,127 @@
+/**
+ * Cuts content into chunks, and names each by a keyed hash. A cut depends only on the 32 bytes before it, so an
+ * insertion moves no distant cut. If the sizes here change, no stored chunk is recognised any more.
+ */
+import { Buffer } from 'node:buffer';
+import { createHmac, createSecretKey, type KeyObject, subtle, type webcrypto } from 'node:crypto';
+import { KiB, MiB } from '../../../../base/limits.js';
+import type { Extent } from '../packs/pack-format.js';
+import type { Sealer } from '../packs/sealer.js';
+
+/** It has one character for each byte. */
+export type ChunkId = string;
+export const ID_BYTES = 20;
+
+const CUT_BYTES_MIN = 256 * KiB;
+export const CHUNK_BYTES_MAX = 2 * MiB;
+/** A cut follows where the highest 19 bits of the rolling hash are zero. */
+const CUT_SHIFT = 13;
+/** The entry of a smaller chunk would take as much room as its content. */
+const NAMED_BYTES_MIN = 128;
+/** A larger chunk is hashed in Node's thread pool. */
+const INLINE_BYTES_MAX = 64 * KiB;
+
+export interface Chunk {
+  bytes: number;
+  /** It is set by `take`, except for a tiny chunk. */
+  id: ChunkId | undefined;
+  /** Where the repository has the chunk, or as much of it as has been stored. */
+  extents: Extent[];
+  /** The repository had it before. */
+  isKnown: boolean;
+}
+
+/** The part of a buffer that belongs to one chunk, and its offset there. */
+export interface Slice {
+  readonly chunk: Chunk;
+  readonly offset: number;
+  readonly data: Buffer;
+}
+
+const newChunk = (): Chunk => ({ bytes: 0, id: undefined, extents: [], isKnown: false });
+
+export class Cutter {
+  readonly #gear = new Int32Array(256);
+  readonly #key: KeyObject;
+  #threadKey: Promise<webcrypto.CryptoKey> | undefined;
+  readonly #ended: { readonly chunk: Chunk; readonly parts: readonly Buffer[] }[] = [];
+  #open = newChunk();
+  #parts: Buffer[] = [];
+  #hash = 0;
+
+  constructor(sealer: Sealer) {
+    this.#key = createSecretKey(sealer.keyOf(Buffer.from('chunk ids')));
+    const keys = Array.from({ length: 32 }, (_, at) => sealer.keyOf(Buffer.from(`chunk cuts ${at}`)));
+    const gear = Buffer.concat(keys);
+    for (const at of this.#gear.keys()) this.#gear[at] = gear.readInt32LE(4 * at);
+  }
+
+  /** The chunk that the next bytes will belong to. */
+  get open(): Chunk {
+    return this.#open;
+  }
+
+  /** Continues the content. The buffer must not change afterwards. */
+  push(content: Buffer): Slice[] {
+    const slices: Slice[] = [];
+    for (let at = 0; at < content.length;) {
+      const chunk = this.#open;
+      const cut = this.#findCut(content, at);
+      const data = at === 0 && cut === undefined ? content : content.subarray(at, cut);
+      slices.push({ chunk, offset: chunk.bytes, data });
+      this.#parts.push(data);
+      chunk.bytes += data.length;
+      at += data.length;
+      if (cut !== undefined) this.end();
+    }
+    return slices;
+  }
+
+  #findCut(content: Buffer, from: number): number | undefined {
+    const gear = this.#gear;
+    const chunkStart = from - this.#open.bytes;
+    const limit = chunkStart + CHUNK_BYTES_MAX;
+    const end = Math.min(content.length, limit);
+    let hash = this.#hash;
+    for (let at = Math.max(from, chunkStart + CUT_BYTES_MIN); at < end; at++) {
+      hash = ((hash << 1) + (gear[content[at] as number] as number)) | 0;
+      if (hash >>> CUT_SHIFT === 0) return at + 1;
+    }
+    this.#hash = hash;
+    return end === limit ? end : undefined;
+  }
+
+  /** Ends the open chunk, as the end of a file or a hole does. */
+  end(): void {
+    if (this.#open.bytes === 0) return;
+    this.#ended.push({ chunk: this.#open, parts: this.#parts });
+    this.#open = newChunk();
+    this.#parts = [];
+    this.#hash = 0;
+  }
+
+  /** Gives the chunks that have ended since the last call their ids, and returns them. */
+  async take(): Promise<Chunk[]> {
+    const ended = this.#ended.splice(0);
+    const hashing: Promise<void>[] = [];
+    for (const { chunk, parts } of ended) {
+      if (chunk.bytes > INLINE_BYTES_MAX) hashing.push(this.#hashInThread(chunk, parts));
+      else if (chunk.bytes >= NAMED_BYTES_MIN) this.#hashInline(chunk, parts);
+    }
+    await Promise.all(hashing);
+    return ended.map(({ chunk }) => chunk);
+  }
+
+  #hashInline(chunk: Chunk, parts: readonly Buffer[]): void {
+    const hmac = createHmac('sha256', this.#key);
+    for (const part of parts) hmac.update(part);
+    chunk.id = hmac.digest().toString('latin1', 0, ID_BYTES);
+  }
+
+  async #hashInThread(chunk: Chunk, parts: readonly Buffer[]): Promise<void> {
+    this.#threadKey ??= subtle.importKey('raw', this.#key.export(), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
+    const key = await this.#threadKey;
+    const digest = await subtle.sign('HMAC', key, Buffer.concat(parts));
+    chunk.id = Buffer.from(digest).toString('latin1', 0, ID_BYTES);
+  }
+}

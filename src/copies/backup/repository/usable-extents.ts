@@ -1,0 +1,65 @@
+/** Decides whether a new point may use extents that the index names. */
+import { LRUCache } from 'lru-cache';
+import { SUSPECTS_MAX, USABLE_CACHE_BOUNDS } from '../limits.js';
+import type { RepositoryDependencies } from './dependencies.js';
+import { covers, type Extent, type PackId, type PackObject, type Ranges, runOf } from './packs/pack-format.js';
+import { hasWholeSize } from './packs/pack-reader.js';
+
+export interface ReuseRules {
+  /** The packs from this run on are the transfer's own. */
+  readonly run: number;
+  /** These packs, and those up to this run, are read whole. Of any other, only the index is read. */
+  readonly suspects: ReadonlySet<PackId>;
+  readonly unverifiedRun: number;
+  /** Object Lock retains the packs of the base until then. */
+  readonly retainedUntilSeconds: number;
+}
+
+/** What a pack costs in the cache, in bounds of ranges. */
+const PACK_BOUNDS = 32;
+
+export class UsableExtents {
+  readonly #ranges = new LRUCache<PackId, Ranges>({
+    maxSize: USABLE_CACHE_BOUNDS,
+    sizeCalculation: (ranges) => PACK_BOUNDS + ranges.length,
+    fetchMethod: (id) => this.#examine(id),
+    ignoreFetchAbort: true,
+  });
+
+  constructor(
+    private readonly store: RepositoryDependencies,
+    private readonly rules: ReuseRules,
+  ) {}
+
+  async has(extents: readonly Extent[]): Promise<boolean> {
+    for (const { pack, offset, bytes } of extents) {
+      if (runOf(pack) >= this.rules.run) continue;
+      const ranges = await this.#ranges.fetch(pack);
+      if (!covers(ranges ?? [], offset, offset + bytes)) return false;
+    }
+    return true;
+  }
+
+  /** Only the newest generation counts, because a sweep deletes the others. */
+  async #examine(id: PackId): Promise<Ranges> {
+    const { packs, objects, clock } = this.store;
+    const { retainedUntilSeconds } = this.rules;
+    const generations = await packs.generationsOf(id);
+    const newest = generations.at(-1);
+    if (newest === undefined || newest.isArchived === true) return [];
+    if (retainedUntilSeconds > clock.now().seconds) await objects.retain(newest, retainedUntilSeconds);
+    return this.#readable(id, newest);
+  }
+
+  async #readable(id: PackId, object: PackObject): Promise<Ranges> {
+    const { packs } = this.store;
+    const { suspects, unverifiedRun } = this.rules;
+    const isSuspect = suspects.size >= SUSPECTS_MAX || suspects.has(id) || packs.suspects.has(id);
+    const pack = isSuspect || runOf(id) <= unverifiedRun ? undefined : await packs.tryToOpen(object);
+    if (pack !== undefined && hasWholeSize(pack, object)) return pack.ranges;
+
+    const { isIntact, readable } = await packs.inspect(object);
+    if (!isIntact) packs.suspect(id);
+    return readable;
+  }
+}
