@@ -1,7 +1,7 @@
 /** What the console's file routes and the commands for versions and snapshots need. */
 import { must } from '../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../src/base/async/clock.js';
-import { refuse, refuse } from '../../src/base/errors.js';
+import { refuse } from '../../src/base/errors.js';
 import type { Call } from '../../src/frontend/console/api/route.js';
 import type { UploadReport } from '../../src/frontend/console/files/messages.js';
 import { FileRoutes } from '../../src/frontend/console/files/routes.js';

@@ -26,7 +26,7 @@ import { newRepositoryKey } from '../../../../src/copies/backup/repository/keys.
 import { createRepository, openRepository } from '../../../../src/copies/backup/repository/open-repository.js';
 import { MemoryBucket } from './memory-bucket.js';
 
-const TOP = 1;
+export const TOP = 1;
 const TIME = { seconds: 1_700_000_000, nanoseconds: 5 };
 const EMPTY = Buffer.alloc(0);
 
