@@ -84,6 +84,13 @@ await t.test('names in other spellings', async (t) => {
   const restore = [process.execPath, mainProgram, ...wordsOf('snapshot restore POOL before')];
   await run('sh', ['-c', String.raw`"$@" "$(printf 'B\344r')"`, 'sh', ...restore], { env: pool.env });
   t.same(await readdir(latin1), []);
+
+  await rm(pool.at('Zu\u0308rich/a'));
+  await rename(pool.at('Zu\u0308rich'), pool.at('Z\u00fcrich'));
+  t.match(await refusal('snapshot rollback POOL before --path Z\u00fcrich --yes'), /has other bytes in the snapshot/);
+  await ostraka('snapshot restore POOL before Z\u00fcrich/a');
+  t.same(await filesIn('Z\u00fcrich'), ['a', 'b'], 'a name has changed its spelling since the snapshot');
+  await rename(pool.at('Z\u00fcrich'), pool.at('Zu\u0308rich'));
 });
 
 await t.test('a bucket', async (t) => {

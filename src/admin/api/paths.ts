@@ -38,15 +38,40 @@ interface Found {
   readonly name?: { readonly parent: number; readonly name: string };
 }
 
-/** Gives a typed path the spelling that it has in the present files, or in a snapshot. */
-export function spelledInPool({ index }: Pool, names: readonly string[], snapshot?: Snapshot): Promise<string[]> {
-  const states = [new SavedState(index, Infinity, systemClock)];
-  if (snapshot !== undefined) states.push(new SavedState(index, snapshot.id, systemClock));
-  return respell(names, async (path) => {
-    const search = (state: SavedState) => rowAt(state, path.map(storedName)).catch(ignoreCodes('ENOTDIR'));
-    const rows = await Promise.all(states.map(search));
-    return rows.some((row) => row !== undefined);
-  });
+/** Without a snapshot, it looks among the present files. */
+async function exists({ index }: Pool, names: readonly string[], snapshot?: Snapshot): Promise<boolean> {
+  const state = new SavedState(index, snapshot?.id ?? Infinity, systemClock);
+  const row = await rowAt(state, names.map(storedName)).catch(ignoreCodes('ENOTDIR'));
+  return row !== undefined;
+}
+
+/** Gives a typed path the spelling that it has in the present files. */
+export function spelledInPool(pool: Pool, names: readonly string[]): Promise<string[]> {
+  return respell(names, (path) => exists(pool, path));
+}
+
+/**
+ * Returns the spellings that a typed path has in a snapshot, and in the present files. They differ only if a name has
+ * changed its spelling. Two spellings that exist side by side are two files, of which the typed one is meant.
+ */
+export async function spelledInBoth(
+  pool: Pool,
+  names: readonly string[],
+  snapshot: Snapshot,
+): Promise<{ saved: string[]; present: string[] }> {
+  const saved: string[] = [];
+  const present: string[] = [];
+  const wasThere = (last: readonly string[]): Promise<boolean> => exists(pool, [...saved, ...last], snapshot);
+  const isThere = (last: readonly string[]): Promise<boolean> => exists(pool, [...present, ...last]);
+  for (const name of names) {
+    const meant = await respell([name], async (last) => (await wasThere(last)) || isThere(last));
+    const old = await respell(meant, wasThere);
+    const current = await respell(meant, isThere);
+    const isRespelled = !(await isThere(old)) && !(await wasThere(current));
+    saved.push(...(isRespelled ? old : meant));
+    present.push(...(isRespelled ? current : meant));
+  }
+  return { saved, present };
 }
 
 /**

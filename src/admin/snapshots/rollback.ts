@@ -1,12 +1,14 @@
 /** The operations that summarise a rollback and run it. */
 import * as v from 'valibot';
 import { about, count, decimal, text, texts, type Infer } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
 import { restoreFields } from './reports.js';
-import { shownPath, snapshotNamed, storedPath } from './tasks.js';
+import { shownPath, snapshotNamed, storedPaths } from './tasks.js';
 
 export const rollbackFields = {
   name: text,
@@ -44,12 +46,24 @@ export const rollbackItemSchema = v.object({
 });
 export type RollbackItem = Infer<typeof rollbackItemSchema>;
 
+/** A rollback of either spelling would leave two directories whose names look the same, or none. */
+async function topOf(host: Host, snapshot: Snapshot, request: Parsed<typeof rollbackFields>): Promise<string[]> {
+  const { saved, present } = await storedPaths(host, snapshot, request.path, request.escaped);
+  const respelled = saved.findIndex((name, depth) => name !== present[depth]);
+  if (respelled < 0) return saved;
+  refuse(
+    'EINVAL',
+    `the name of ${shownPath(present.slice(0, respelled + 1))} has other bytes in the snapshot, although it looks the same`,
+    `Roll back ${shownPath(present.slice(0, respelled))}, or get the files with "ostraka snapshot restore".`,
+  );
+}
+
 export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
   const { rollbacks, snapshots } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
-    const top = await storedPath(host, snapshot, request.path, request.escaped);
+    const top = await topOf(host, snapshot, request);
     const isInside = (path: readonly string[] | undefined): boolean =>
       path !== undefined && top.every((name, depth) => path[depth] === name);
     await rollbacks.check(snapshot, top);
@@ -73,7 +87,7 @@ export function rollbackTask(
   const presentName = named(timeName(host.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
   const none = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
   return new PagedTask<RollbackItem, RollbackState>(host.clock, none, async (task) => {
-    const top = await storedPath(host, snapshot, request.path, request.escaped);
+    const top = await topOf(host, snapshot, request);
     try {
       const totals = await rollbacks.run(snapshot, top, {
         presentName,

@@ -8,7 +8,7 @@ import type { Difference, RestoreProgress, Snapshot } from '../../engine/namespa
 import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { spelledInPool } from '../api/paths.js';
+import { spelledInBoth } from '../api/paths.js';
 import {
   snapshotReport,
   type DeletionState,
@@ -31,15 +31,15 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
 export const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
 
 /** @param escaped the names come from a listing, and are exact. Otherwise a person has typed them. */
-export async function storedPath(
+export async function storedPaths(
   { pool }: Host,
   snapshot: Snapshot,
   names: readonly string[],
   escaped = false,
-): Promise<string[]> {
-  if (escaped) return names.map(unescapeName);
-  const spelled = await spelledInPool(pool, names, snapshot);
-  return spelled.map(storedName);
+): ReturnType<typeof spelledInBoth> {
+  if (escaped) return { saved: names.map(unescapeName), present: names.map(unescapeName) };
+  const { saved, present } = await spelledInBoth(pool, names, snapshot);
+  return { saved: saved.map(storedName), present: present.map(storedName) };
 }
 
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {
@@ -61,15 +61,16 @@ export function snapshotNamed({ pool }: Host, name: string): Snapshot {
 }
 
 /** The state is the number of snapshots. */
-export function listTask({ pool, clock }: Host, sizes: boolean): PagedTask<ListedSnapshot, number> {
+export function listTask({ pool, clock, backups }: Host, sizes: boolean): PagedTask<ListedSnapshot, number> {
   const store = pool.namespace.snapshots;
   const all = [...store.all()];
   return new PagedTask(clock, all.length, async (task) => {
+    const bases = await backups.bases();
     for (const snapshot of all) {
       // Damage must not hide the names, which are needed to restore and delete.
       const freed = sizes ? await store.freedBytes(snapshot).catch(orElse(null)) : null;
       if (store.get(snapshot.name)?.id === snapshot.id) {
-        task.add({ ...snapshotReport(snapshot, pool), freed_bytes: freed });
+        task.add({ ...snapshotReport(snapshot, pool), base_of: bases.get(snapshot.id), freed_bytes: freed });
       }
       await task.pace();
     }
@@ -98,23 +99,20 @@ export function restoreTask(
   const none = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
   return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(host.clock, none, async (task) => {
     try {
-      task.state = await host.pool.namespace.snapshots.restore(
-        snapshot,
-        await storedPath(host, snapshot, path, escaped),
-        await storedPath(host, snapshot, to, escaped),
-        {
-          onProgress: (progress) => {
-            task.state = progress;
-            return task.pace();
-          },
-          oldPermissions,
-          moved: host.cluster?.movedBuckets(),
-          onOmission: (omission) => {
-            if (omissions === true) task.add({ ...omission, path: shownPath(omission.path) });
-          },
-          onFailure: (failed, reason) => task.add({ path: shownPath(failed), reason }),
+      const { saved } = await storedPaths(host, snapshot, path, escaped);
+      const { present } = await storedPaths(host, snapshot, to, escaped);
+      task.state = await host.pool.namespace.snapshots.restore(snapshot, saved, present, {
+        onProgress: (progress) => {
+          task.state = progress;
+          return task.pace();
         },
-      );
+        oldPermissions,
+        moved: host.cluster?.movedBuckets(),
+        onOmission: (omission) => {
+          if (omissions === true) task.add({ ...omission, path: shownPath(omission.path) });
+        },
+        onFailure: (failed, reason) => task.add({ path: shownPath(failed), reason }),
+      });
     } finally {
       host.log('info', 'a restore has ended', { snapshot: snapshot.name, to: `/${to.join('/')}`, ...task.state });
     }
@@ -133,6 +131,7 @@ export function deleteTask(host: Host, name: string): PagedTask<never, DeletionS
     clock,
     { deleted: false, done_bytes: 0, total_bytes: null },
     async (task) => {
+      const bases = await host.backups.bases();
       // A damaged snapshot must be deletable too.
       const total = await store.freedBytes(snapshot).catch(orElse(null));
       await task.pace();
@@ -152,7 +151,7 @@ export function deleteTask(host: Host, name: string): PagedTask<never, DeletionS
         const isReleased = await Promise.race([released, clock.sleep(DELETION_POLL_MS)]);
         if (isReleased === true) break;
       }
-      task.state = { ...task.state, done_bytes: total ?? task.state.done_bytes };
+      task.state = { ...task.state, base_of: bases.get(snapshot.id), done_bytes: total ?? task.state.done_bytes };
       await Promise.race([pool.namespace.space.reclaim(), task.cancelled]);
     },
   );
