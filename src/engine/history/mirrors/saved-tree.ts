@@ -1,4 +1,5 @@
 /** One directory's tree in a snapshot. It lists the links in that tree, and tells whether an inode belongs to it. */
+import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -18,7 +19,7 @@ import {
   type VersionRow,
 } from '../../../metadata/index/schema/version-rows.js';
 import { withAclId } from '../../namespace/api/access-settings.js';
-import { isDirectory, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
+import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { NamePlace, Place, TreePath, VersionPlace } from '../../namespace/api/tree-changes.js';
@@ -30,6 +31,7 @@ import { nameInKey, StatePaths } from '../snapshots/state-paths.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { type Included, includedNames } from '../../namespace/api/included-paths.js';
+import { type FilterOptions, LinkFilter } from './link-filter.js';
 
 /** The links that are visited between two yields. Each takes about ten reads. */
 const YIELD_LINKS = 64;
@@ -69,7 +71,8 @@ export class SavedTree {
   readonly buckets = new Map<Ino, BucketRow>();
   /** The directories that only lead to included paths, each with the names that it keeps. */
   readonly limited = new Map<Ino, ReadonlySet<string>>();
-  /** The directories that have those names. */
+  readonly filter: LinkFilter | undefined;
+  /** The directories that have the names in `limited`. */
   readonly #kept = new Set<Ino>();
   readonly #paths: StatePaths;
   readonly #isInside = new LRUCache<Ino, boolean>({ max: PATH_DIRECTORIES_MAX });
@@ -82,9 +85,11 @@ export class SavedTree {
     private readonly clock: Pick<Clock, 'yield'>,
     snapshot: Pick<Snapshot, 'id' | 'full'>,
     readonly top: Ino,
+    filter: FilterOptions | undefined,
   ) {
     this.state = new SavedState(source, snapshot.id, clock, snapshot.full);
     this.#paths = new StatePaths(this.state, clock);
+    this.filter = filter && new LinkFilter(this.#paths, top, filter);
   }
 
   /** @param snapshot the id Infinity selects the live rows, of a tree that does not change meanwhile */
@@ -93,9 +98,9 @@ export class SavedTree {
     clock: Pick<Clock, 'yield'>,
     snapshot: Pick<Snapshot, 'id' | 'full'>,
     top: Ino,
-    included?: Included,
+    { included, filter }: { readonly included?: Included; readonly filter?: FilterOptions | undefined } = {},
   ): Promise<SavedTree> {
-    const tree = new SavedTree(source, clock, snapshot, top);
+    const tree = new SavedTree(source, clock, snapshot, top, filter);
     for await (const bucket of tableRows(tree.state, 'bucket', clock)) {
       tree.buckets.set(bucket.directory, withAclId(bucket));
     }
@@ -117,14 +122,19 @@ export class SavedTree {
     }
   }
 
-  /** Whether a place in one of the tree's directories belongs to the tree. */
-  admits(place: NamePlace | VersionPlace): boolean {
+  /** Whether a link in one of the tree's directories belongs to the tree. */
+  async admits({ place, type }: Pick<Link, 'place' | 'type'>): Promise<boolean> {
     const names = this.limited.get(directoryOf(place));
-    return names === undefined || (place.kind === 'name' && names.has(place.name));
+    if (names !== undefined) return place.kind === 'name' && names.has(place.name);
+    return this.filter?.admits(place, type === S_IFDIR) ?? true;
   }
 
-  async #holds(place: NamePlace | VersionPlace): Promise<boolean> {
-    return this.admits(place) && this.contains(directoryOf(place));
+  async #holds(place: NamePlace | VersionPlace, { mode }: InodeRow): Promise<boolean> {
+    return (await this.contains(directoryOf(place))) && this.admits({ place, type: fileType(mode) });
+  }
+
+  get #isWhole(): boolean {
+    return this.limited.size === 0 && this.filter === undefined;
   }
 
   /** Lets other work run now and then. */
@@ -141,12 +151,20 @@ export class SavedTree {
   }
 
   /** Visits the entries of a directory in the order of their creation, and then its versions. */
-  async eachLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
+  eachLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
+    if (this.#isWhole) return this.eachStoredLink(directory, visit);
+    return this.eachStoredLink(directory, async (link) => {
+      if (await this.admits(link)) await visit(link);
+    });
+  }
+
+  /** Also visits the links that the tree leaves out. */
+  async eachStoredLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
     for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS))) {
       for (const { value } of rows) {
         const { name, ino, type } = decodeOrder(value);
         const place = { kind: 'name', parent: directory, name } as const;
-        if (this.admits(place)) await visit({ place, ino, type });
+        await visit({ place, ino, type });
         await this.pause();
       }
     }
@@ -157,6 +175,14 @@ export class SavedTree {
         await this.pause();
       }
     }
+  }
+
+  /** Whether the snapshot has this very link, even if the tree leaves it out. */
+  async stores(link: Link): Promise<boolean> {
+    const { place, ino } = link;
+    if (place.kind === 'name') return (await this.state.dirent(place.parent, place.name))?.ino === ino;
+    const version = await olderVersion(this.state, place.bucket, place.key, place.version);
+    return version !== undefined && isDeepStrictEqual(linkOfVersion(version), link);
   }
 
   /** Visits every link of the tree. */
@@ -178,7 +204,12 @@ export class SavedTree {
       at = row?.parent ?? 0;
       isInside = !isLeftOut && (at === this.top || this.#isInside.get(at));
     }
-    for (const ino of climbed.reverse()) this.#isInside.set(ino, isInside);
+    for (const ino of climbed.reverse()) {
+      const place: Place | undefined =
+        isInside && this.filter !== undefined ? await this.placeOfDirectory(ino) : undefined;
+      if (place?.kind === 'name') isInside = await this.admits({ place, type: S_IFDIR });
+      this.#isInside.set(ino, isInside);
+    }
     return isInside;
   }
 
@@ -190,10 +221,10 @@ export class SavedTree {
 
   /** Returns true if an inode of the snapshot has a link in the tree. */
   async has(row: InodeRow): Promise<boolean> {
-    if (this.top === ROOT_INO && this.limited.size === 0) return true;
+    if (this.top === ROOT_INO && this.#isWhole) return true;
     if (isDirectory(row.mode)) return this.contains(row.ino);
     const place = await this.#knownPlace(row);
-    if (place !== undefined && (await this.#holds(place))) return true;
+    if (place !== undefined && (await this.#holds(place, row))) return true;
     if (place !== undefined && row.links === 1) return false;
     if (this.#members === undefined) {
       const members = new IdSet();
@@ -206,7 +237,7 @@ export class SavedTree {
   /** Returns one link that a member has in the tree, or undefined if only a walk can find one. */
   async placeOf(row: InodeRow): Promise<NamePlace | VersionPlace | undefined> {
     const place = await this.#knownPlace(row);
-    return place !== undefined && (await this.#holds(place)) ? place : undefined;
+    return place !== undefined && (await this.#holds(place, row)) ? place : undefined;
   }
 
   async placeOfDirectory(ino: Ino): Promise<Place> {

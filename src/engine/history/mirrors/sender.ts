@@ -7,6 +7,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, isErrno, refuse } from '../../../base/errors.js';
 import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
 import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import { CACHE_SIGNATURE, CACHE_TAG } from '../../namespace/api/exclusions.js';
 import { chosenPaths, includedState } from '../../namespace/api/included-paths.js';
 import {
   FILE_RANGE_BYTES_MAX,
@@ -26,6 +27,7 @@ import { checkLive } from '../snapshots/snapshot-tree.js';
 import { ancestry } from './admission.js';
 import { piecesFrom, type SavedFile } from './content-pieces.js';
 import { isUnreadable, readExtents, type ReadDependencies } from './extent-reads.js';
+import type { FilterOptions } from './link-filter.js';
 import { missingAt, rangesByInode } from './missing-ranges.js';
 import { ReadAhead } from './read-ahead.js';
 import { type Link, SavedTree } from './saved-tree.js';
@@ -56,7 +58,7 @@ export class Sender implements PoolOutgoing {
 
   static async open(dependencies: SenderDependencies, options: SendOptions): Promise<Sender> {
     const { metadataStore, clock } = dependencies;
-    const { pool, snapshot, since, path, included } = options;
+    const { pool, snapshot, since, path, included, exclusions, baseExclusions } = options;
     const { changeCount } = metadataStore;
     const shown = pathText(path);
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
@@ -80,16 +82,31 @@ export class Sender implements PoolOutgoing {
       }
       await checkBase(dependencies, options, since, row.ino);
     }
-    const base = since && includedState(await stateOf(metadataStore, pool, since, row.ino), included);
-    const target = includedState(await stateOf(metadataStore, pool, snapshot, row.ino), included);
+    const base = since && includedState(await stateOf(metadataStore, pool, since, row.ino), included, baseExclusions);
+    const target = includedState(await stateOf(metadataStore, pool, snapshot, row.ino), included, exclusions);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
     return new Sender(dependencies, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
   }
 
-  #tree(snapshot: SendOptions['snapshot']): Promise<SavedTree> {
+  #tree(snapshot: SendOptions['snapshot'], hasSignature = this.#hasSignature): Promise<SavedTree> {
     const { metadataStore, clock } = this.dependencies;
-    return SavedTree.open(metadataStore.index, clock, snapshot, this.top, this.options.included);
+    const { since, included } = this.options;
+    const exclusions = snapshot === since ? this.options.baseExclusions : this.options.exclusions;
+    const filter = exclusions && { exclusions, hasSignature };
+    return SavedTree.open(metadataStore.index, clock, snapshot, this.top, { included, filter });
   }
+
+  /** A tag that cannot be read excludes nothing. In the base, it leaves unknown what the receiver has. */
+  readonly #hasSignature: FilterOptions['hasSignature'] = async (state, file) => {
+    try {
+      const start = await readExtents(this.dependencies, state, file, { start: 0, end: CACHE_SIGNATURE.length });
+      return start.toString('latin1') === CACHE_SIGNATURE;
+    } catch (thrown) {
+      if (!isUnreadable(asOperatingError(thrown))) throw thrown;
+      if (state.id === this.options.since?.id) refuseUnknownTag();
+      return false;
+    }
+  };
 
   async *changes(
     from?: Position,
@@ -156,7 +173,8 @@ export class Sender implements PoolOutgoing {
   async #sharing(signal?: AbortSignal): Promise<SharedExtents> {
     const { metadataStore, clock } = this.dependencies;
     const { since, missing = NO_FILES } = this.options;
-    const tree = since && (await this.#tree(since));
+    // This tree is used under the lock, where no file can be read. It may lack files of the base, but has no others.
+    const tree = since && (await this.#tree(since, async () => true));
     const base = tree && {
       tree,
       missing: await rangesByInode(tree, missing),
@@ -285,9 +303,13 @@ async function checkNoMixture({ metadataStore }: SenderDependencies, top: number
   }
 }
 
+function refuseUnknownTag(): never {
+  refuse('ESTALE', `a file ${CACHE_TAG} of the base is unreadable`, 'Send the whole tree.');
+}
+
 async function checkBase(
   { metadataStore, clock }: SenderDependencies,
-  { snapshot, path, included }: SendOptions,
+  { snapshot, path, included, baseExclusions, missing = NO_FILES }: SendOptions,
   since: SendOptions['snapshot'],
   top: number,
 ): Promise<void> {
@@ -302,11 +324,14 @@ async function checkBase(
   }
   if (included !== undefined) {
     // The changes would miss the entries of a directory that kept only some names in one of the two trees.
-    const before = await SavedTree.open(metadataStore.index, clock, since, top, included);
-    const after = await SavedTree.open(metadataStore.index, clock, snapshot, top, included);
+    const before = await SavedTree.open(metadataStore.index, clock, since, top, { included });
+    const after = await SavedTree.open(metadataStore.index, clock, snapshot, top, { included });
     if (!isDeepStrictEqual(before.limited, after.limited)) {
       refuse('ESTALE', `a directory above an included path was replaced since "${since.name}"`, 'Send the whole tree.');
     }
+  }
+  if (baseExclusions?.caches === true && missing.files.some((file) => file.path.at(-1) === CACHE_TAG)) {
+    refuseUnknownTag();
   }
   const partial = [since, snapshot].find(({ full }) => !full);
   if (partial !== undefined && metadataStore.countsChanges) {

@@ -23,6 +23,7 @@ import type { Source } from '../snapshots/saved-state.js';
 import { mayDiffer, type SavedFile } from './content-pieces.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import { attributesOf, haveSameAttributes, xattrsOf } from './node-attributes.js';
+import { Refiltered } from './refiltered.js';
 import { directoryOf, type Link, linkOfRow, type SavedTree } from './saved-tree.js';
 
 const LINKS: Record<TablesWith<'sent', 'link'>, number> = { dirent: TABLES.dirent, version: TABLES.version };
@@ -108,6 +109,7 @@ export class TreeDiff extends TreeListing {
   readonly #deferred = new IdSet();
   /** The files that have lost one of several names. The row of their copy must be made to point to another. */
   readonly #shared = new IdSet();
+  #refiltered = new IdSet();
 
   /** @param missing the range of each file of the base that the receiver lacks */
   constructor(
@@ -121,6 +123,7 @@ export class TreeDiff extends TreeListing {
   }
 
   async changes(): Promise<void> {
+    this.#refiltered = await new Refiltered(this.before, this.after, (table) => this.#keys(table)).find();
     await this.#locateDirectory(this.before.top);
     await this.#eachChangedLink((old) => old && this.#emitRemoval(old));
     await this.#buckets();
@@ -172,18 +175,30 @@ export class TreeDiff extends TreeListing {
   ): Promise<void> {
     const linkAt = async (tree: SavedTree, key: Buffer): Promise<Link | undefined> => {
       const value = await tree.state.get(key);
-      const link = value && linkOfRow({ key, value });
-      return link && tree.admits(link.place) ? link : undefined;
+      return value && linkOfRow({ key, value });
     };
+    const admitted = async (tree: SavedTree, link: Link | undefined): Promise<Link | undefined> =>
+      link !== undefined && (await tree.admits(link)) ? link : undefined;
     for (const table of Object.values(LINKS)) {
       for await (const key of this.#keys(table)) {
         if (!(await this.#survives(new KeyReader(key).number()))) continue;
         const old = await linkAt(this.before, key);
         const current = await linkAt(this.after, key);
         if (old?.ino !== current?.ino || (table === TABLES.version && !isDeepStrictEqual(old, current))) {
-          await visit(old, current);
+          await visit(await admitted(this.before, old), await admitted(this.after, current));
         }
       }
+    }
+
+    const { before, after } = this;
+    for (const directory of this.#refiltered) {
+      if (!(await this.#survives(directory))) continue;
+      await after.eachStoredLink(directory, async (link) => {
+        const wasAdmitted = await before.admits(link);
+        const isAdmitted = await after.admits(link);
+        if (wasAdmitted === isAdmitted || !(await before.stores(link))) return;
+        await (isAdmitted ? visit(undefined, link) : visit(link, undefined));
+      });
     }
   }
 

@@ -4,6 +4,7 @@ import { assert } from '../../../base/assert.js';
 import { isUuid } from '../../../base/data/ids.js';
 import { checksum } from '../../../base/native/checksums.js';
 import type { TreeState } from '../../../metadata/index/schema/mirror-rows.js';
+import type { Exclusions } from './exclusions.js';
 import type { Path } from './path-store.js';
 
 export const INCLUDED_PATHS_MAX = 256;
@@ -47,9 +48,11 @@ export function isIncluded(included: Included, path: Path): boolean {
 }
 
 /** A tree with some of the paths is another state than the whole tree, so neither is a base for the other. */
-export function includedState(state: TreeState, included: Included): TreeState {
-  if (included === undefined) return state;
-  const id = checksum(Buffer.from(JSON.stringify([state.id, included]))).toString('hex');
+export function includedState(state: TreeState, included: Included, exclusions?: Exclusions): TreeState {
+  if (included === undefined && exclusions === undefined) return state;
+  const origin: unknown[] = [state.id, included];
+  if (exclusions !== undefined) origin.push(exclusions.top, exclusions.patterns, exclusions.caches);
+  const id = checksum(Buffer.from(JSON.stringify(origin))).toString('hex');
   assert(isUuid(id), 'a checksum has the size of an id');
   return { ...state, id };
 }

@@ -7,6 +7,7 @@
  */
 import type { Uuid } from '../../../base/data/ids.js';
 import type { MirrorRow, Transfer, TreeState } from '../../../metadata/index/schema/mirror-rows.js';
+import type { Exclusions } from './exclusions.js';
 import type { Included } from './included-paths.js';
 import type { FileRange, MissingFile, MissingFiles } from './missing-files.js';
 import type { RestorePlan } from './restore-plan.js';
@@ -86,6 +87,9 @@ export interface SendOptions {
   /** Only these paths below `path` are sent. Each must exist, unless `skipsAbsent` is set. */
   readonly included?: Included;
   readonly skipsAbsent?: boolean | undefined;
+  /** What is left out now, and what was left out of the base. */
+  readonly exclusions?: Exclusions | undefined;
+  readonly baseExclusions?: Exclusions | undefined;
 }
 
 export interface ReceiveOptions {
