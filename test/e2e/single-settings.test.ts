@@ -199,6 +199,10 @@ await t.test('the rules of several prefixes keep their names', async (t) => {
     {},
     { rules, warnings: [/stay as they are: old-c\/\./] },
   ]);
+  t.match(await ostraka('lifecycle set POOL other old --prefix d/ --prefix a/ --expire 1y'), [
+    {},
+    { rules: [{ ID: 'old', Filter: { Prefix: 'a/' } }, {}, {}, { ID: 'old-d/' }] },
+  ]);
 });
 
 await t.test('a backup of some directories says what it lacks', async (t) => {

@@ -29,6 +29,8 @@ export function chooseRule(
 ): { id: string; warnings: string[] } {
   const own = longName(name, filter);
   const present = rules.find((rule) => [name, own].includes(rule.id) && longName(name, rule) === own);
-  const id = present?.id ?? (turn?.isFirst === false ? own : name);
+  const named = rules.find((rule) => rule.id === name);
+  const isTaken = named !== undefined && turn?.all.some((each) => longName(name, each) === longName(name, named));
+  const id = present?.id ?? (turn?.isFirst === false || isTaken === true ? own : name);
   return { id, warnings: turn?.isLast === false ? [] : siblingWarnings(name, rules, turn?.all) };
 }

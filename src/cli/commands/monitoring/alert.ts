@@ -182,7 +182,6 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     const receiver = all
       ? await withCluster(context, (client) => client.request({ verb: 'alert-remove-all', id }))
       : await editInPool(context, 'alert-remove', { id }, removing(id));
-    await storeOnDisks(context);
     output.line(`Removed receiver ${id}: ${receiver.type} ${receiver.receiver}`);
     output.result(receiver);
   }),
