@@ -19,7 +19,7 @@ import {
 } from '../../../engine/namespace/api/tree-changes.js';
 import type { IncomingOptions, Point } from './api.js';
 import * as limits from '../limits.js';
-import { type Checkpoint, type LogRecord, type Manifest, type Tree } from './log.js';
+import type { Checkpoint, LogRecord, Manifest, Tree } from './log.js';
 import { ChunkIndex } from './chunk-index.js';
 import { ChunkStore } from './chunk-store.js';
 import type { Slice } from './chunks/cutter.js';
@@ -61,7 +61,7 @@ export async function bytesUnder(objects: Objects, prefix: string): Promise<numb
 export class StoreIncoming implements Incoming<Point> {
   readonly position: Position;
   readonly copiesData = false;
-  readonly takesShares = true;
+  readonly takesShares: boolean;
   readonly #shared: SharedPieces;
   readonly #data: PackWriter;
   readonly #treePacks: PackWriter;
@@ -111,6 +111,8 @@ export class StoreIncoming implements Incoming<Point> {
       suspects: new Set(options.evidence?.suspects),
       saveIfDue: () => this.#saveIfDue(),
     });
+    // A restore or deduplication shares other ranges than before, and the data between them would match no chunk.
+    this.takesShares = baseRoot !== '' || begun.earlier === undefined;
     this.position = position;
     this.#reached = position;
     this.#tree = tree;

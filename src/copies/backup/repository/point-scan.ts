@@ -2,20 +2,23 @@
  * Reads files of a point, and adds their chunks to the index. That is needed for a file that an earlier release has
  * written, that has arrived as changes to another, or whose table was lost.
  */
-import { SentRanges } from '../../../engine/history/mirrors/sent-ranges.js';
+import { createHash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
 import { CHUNK_WINDOW_BYTES, READ_BYTES, WINDOW_CHANGES } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
-import { addExtent, type Extent, type PackId } from './packs/pack-format.js';
+import { addExtent, type Extent } from './packs/pack-format.js';
 import { decodePiece, idOf, kindOf, type Piece, ROW, rowKey, slicePiece } from './rows.js';
 import type { NodeRef } from './tree.js';
 import type { ChunkIndex } from './chunk-index.js';
 import { Cutter } from './chunks/cutter.js';
 
+const LAYOUTS_MAX = 100_000;
+
 export class PointScan {
   readonly #cutter: Cutter;
-  /** A thousand clones of a file are read once. */
-  readonly #seen = new SentRanges<PackId>();
+  /** The digests of the pieces of files, so that a thousand clones are read once. */
+  readonly #seen = new LRUCache<string, true>({ maxSize: LAYOUTS_MAX, sizeCalculation: () => 1 });
   readonly #window: { readonly file: NodeId; readonly offset: number; readonly extent: Extent }[] = [];
   #windowBytes = 0;
   #reached = { file: 0, offset: 0 };
@@ -36,8 +39,17 @@ export class PointScan {
     for await (const [file, { epoch }] of this.#pieces(first, last)) {
       if (file === added || epoch === this.index.epoch) continue;
       added = file;
-      for await (const [, piece] of this.#pieces(file, file)) await this.#addPiece(file, piece);
+      await this.#addFile(file);
     }
+  }
+
+  async #addFile(file: NodeId): Promise<void> {
+    const hash = createHash('sha256');
+    for await (const [, { offset, extent }] of this.#pieces(file, file)) hash.update(JSON.stringify([offset, extent]));
+    const layout = hash.digest('base64');
+    if (this.#seen.has(layout)) return;
+    this.#seen.set(layout, true);
+    for await (const [, piece] of this.#pieces(file, file)) await this.#addPiece(file, piece);
   }
 
   finish(): Promise<void> {
@@ -55,16 +67,13 @@ export class PointScan {
   }
 
   async #addPiece(file: NodeId, piece: Piece): Promise<void> {
-    if (piece.extent === undefined) return;
-    const parts = this.#seen.divide(piece.extent.pack, piece.extent.offset, file, piece);
-    for (const part of parts.filter(({ source }) => source === undefined)) {
-      const end = part.offset + part.bytes;
-      for (let offset = part.offset; offset < end; offset += READ_BYTES) {
-        const { extent, bytes } = slicePiece(piece, offset, Math.min(end, offset + READ_BYTES));
-        if (extent !== undefined) this.#window.push({ file, offset, extent });
-        this.#windowBytes += bytes;
-        if (this.#windowBytes >= CHUNK_WINDOW_BYTES || this.#window.length >= WINDOW_CHANGES) await this.#read(false);
-      }
+    const end = piece.offset + piece.bytes;
+    for (let offset = piece.offset; offset < end; offset += READ_BYTES) {
+      const { extent } = slicePiece(piece, offset, offset + READ_BYTES);
+      if (extent === undefined) return;
+      this.#window.push({ file, offset, extent });
+      this.#windowBytes += extent.bytes;
+      if (this.#windowBytes >= CHUNK_WINDOW_BYTES || this.#window.length >= WINDOW_CHANGES) await this.#read(false);
     }
   }
 
