@@ -6,7 +6,6 @@ import * as v from 'valibot';
 import { Deferred } from '../../base/async/waiting.js';
 import { about, text } from '../../base/data/schemas.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
-import { NAME_BYTES_MAX } from '../../base/limits.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
 import type { OpenPoint } from '../../copies/backup/browse/backup-reader.js';
 import { fileReportSchema } from '../../copies/backup/browse/file-report.js';
@@ -77,8 +76,8 @@ export const browseOperations = [
     request: {
       name: text,
       point: about('A point as `backup-points` names it. The default is the newest of this pool.', v.optional(text)),
-      path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
-      after: about('Lists only the names after this one.', v.optional(v.pipe(text, v.maxLength(NAME_BYTES_MAX)))),
+      path: about('From the top of what was copied. Write a byte that is not UTF-8 as `\\xNN`.', v.optional(path, '/')),
+      after: about('The `next` of the page before.', v.optional(v.pipe(text, v.regex(/^([0-9a-f]{2}){0,255}$/)))),
     },
     answer: v.object({
       point: pointReportSchema,

@@ -5,6 +5,7 @@
  */
 import { ALL_KEYS, type KeySpan, otherSpans } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
+import { ignoreAbsent } from '../../base/expected-errors.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { type Carried, parseDefinitions } from './carried-definitions.js';
 import { choosePoint, type PointChoice } from './choose-point.js';
@@ -62,6 +63,18 @@ export function pointsOfPart(open: OpenPart, partition: number): Promise<PointRe
     if (!ABSENT.some((code) => isErrno(thrown, code))) throw thrown;
     return [];
   });
+}
+
+/**
+ * Tells whether a directory of another pool holds the backup of a cluster. Its own points do not show that, because
+ * each snapshot of that pool is one.
+ */
+export async function holdsCluster(open: OpenPart): Promise<boolean> {
+  const download = await withPart(open, 0, async (destination) => {
+    const newest = (await destination.points()).at(-1);
+    return newest && destination.download(newest, [], false);
+  }).catch(ignoreAbsent);
+  return parseDefinitions(download?.definitions?.toString())?.cluster !== undefined;
 }
 
 async function sourceOf(open: OpenPart, partition: number, point: PointReport): Promise<Source> {

@@ -33,6 +33,12 @@ interface Place {
 const linkTo = ({ name, point }: Place, path: Path): string =>
   [href(['backups', name, point]), ...path.map(escapeName)].join('/');
 
+/** A request cannot carry a byte that is not UTF-8, but the daemon also finds a name as it is shown. */
+function typedPath(path: Path): string {
+  const names = path.map((name) => (/\p{Cs}/u.test(name) ? shownName(name.replaceAll('\\', '\\x5c')) : name));
+  return `/${names.join('/')}`;
+}
+
 function entryOf({ path, type, size, modified_at, target }: FileReport): Entry {
   return {
     name: path.slice(path.lastIndexOf('/') + 1),
@@ -48,7 +54,7 @@ async function fetchPage({ name, point, path }: Place, after: string | undefined
     verb: 'backup-files',
     name,
     point,
-    path: `/${path.join('/')}`,
+    path: typedPath(path),
     after,
   });
   return { ...rest, entries: items.map(entryOf), next: next ?? undefined };
@@ -167,7 +173,7 @@ function PointFolder(place: Place) {
         <RestoreDialog
           name={name}
           point={report}
-          paths={chosenPaths.map((each) => `/${each.join('/')}`)}
+          paths={chosenPaths.map(typedPath)}
           onClose={() => setRestoring(false)}
         />
       )}

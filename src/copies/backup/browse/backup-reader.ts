@@ -1,9 +1,7 @@
 /** Opens the points of a backup without a pool. The points of a cluster's partitions appear as one tree. */
-import { isErrno } from '../../../base/errors.js';
-import { ignoreCodes } from '../../../base/expected-errors.js';
 import type { Included } from '../../../engine/namespace/api/included-paths.js';
 import type { Path } from '../../../engine/namespace/api/path-store.js';
-import { chooseParts, type OpenPart, pointsOfPart } from '../choose-parts.js';
+import { chooseParts, holdsCluster, type OpenPart } from '../choose-parts.js';
 import { choosePoint, type PointChoice } from '../choose-point.js';
 import type { Destination, Download } from '../destination.js';
 import { joinedDownload, joinedKindAt } from '../joined-download.js';
@@ -31,6 +29,7 @@ type Connect = (address: string) => Promise<Destination>;
 /** Calls must not overlap, and `close` must come last. */
 export class BackupReader {
   #destination: Destination | undefined;
+  #hasConnected = false;
   #hasOpenedPoint = false;
 
   /** @param partition for the address of a whole cluster, the partition to whose points a choice refers */
@@ -47,37 +46,20 @@ export class BackupReader {
   readonly #openPart: OpenPart = (partition) => this.connect(partAddress(this.address, partition));
 
   async #connected(): Promise<Destination> {
+    if (this.isOverSsh && this.partition === undefined && !this.#hasConnected) {
+      const isCluster = await holdsCluster(this.#openPart);
+      if (isCluster) this.partition = 0;
+    }
+    this.#hasConnected = true;
     const { address, partition } = this;
     this.#destination ??= await (partition === undefined ? this.connect(address) : this.#openPart(partition));
     return this.#destination;
-  }
-
-  /** Another pool shows that it holds the backup of a cluster only by having no points at the address itself. */
-  async #choose(choice: PointChoice): Promise<PointReport> {
-    try {
-      return await choosePoint(await this.#connected(), choice);
-    } catch (thrown) {
-      const isCluster = isErrno(thrown, 'ENOENT') && (await this.#findCluster());
-      if (!isCluster) throw thrown;
-      return choosePoint(await this.#connected(), choice);
-    }
-  }
-
-  async #findCluster(): Promise<boolean> {
-    if (this.partition !== undefined || !this.isOverSsh) return false;
-    const points = await pointsOfPart(this.#openPart, 0).catch(ignoreCodes('ENOTDIR'));
-    if (points === undefined || points.length === 0) return false;
-    await this.close();
-    this.partition = 0;
-    return true;
   }
 
   /** Returns the points, oldest first, and the names of those whose records are damaged. */
   async points(): Promise<{ readable: PointReport[]; unreadable: string[] }> {
     const destination = await this.#connected();
     const readable = await destination.points();
-    const isCluster = readable.length === 0 && (await this.#findCluster());
-    if (isCluster) return this.points();
     const unreadable = await destination.unreadablePoints?.();
     return { readable, unreadable: unreadable ?? [] };
   }
@@ -86,9 +68,9 @@ export class BackupReader {
     // A session cannot go on after a stream that was left or broken.
     if (this.#hasOpenedPoint && this.isOverSsh) await this.close();
     this.#hasOpenedPoint = true;
-    const report = await this.#choose(choice);
-    if (this.partition !== undefined) return this.#openJoined(report, this.partition, choice);
     const destination = await this.#connected();
+    const report = await choosePoint(destination, choice);
+    if (this.partition !== undefined) return this.#openJoined(report, this.partition, choice);
     return {
       report,
       isSorted: true,

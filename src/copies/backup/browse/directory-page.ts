@@ -1,7 +1,6 @@
 /** Lists one directory of a point page by page, in the order of the names' bytes. */
 import { Buffer } from 'node:buffer';
 import { KiB } from '../../../base/limits.js';
-import { nameFromStored, storedName } from '../../../base/printable.js';
 import type { Path } from '../../../engine/namespace/api/path-store.js';
 import type { Incomplete } from '../results.js';
 import type { OpenPoint } from './backup-reader.js';
@@ -26,8 +25,8 @@ interface Named {
 /** The entry beyond a page shows that another page follows. */
 const firstOf = (all: Named[]): Named[] => all.sort((a, b) => (a.name < b.name ? -1 : 1)).slice(0, PAGE_ENTRIES + 1);
 
-export async function directoryPage(point: OpenPoint, path: Path, afterText = ''): Promise<DirectoryPage> {
-  const after = storedName(afterText);
+export async function directoryPage(point: OpenPoint, path: Path, cursor = ''): Promise<DirectoryPage> {
+  const after = Buffer.from(cursor, 'hex').toString('latin1');
   const listing = await Listing.open(point, path);
   let found: Named[] = [];
   for await (const entry of listing.entries({ depth: 1, after })) {
@@ -46,5 +45,7 @@ export async function directoryPage(point: OpenPoint, path: Path, afterText = ''
     last = name;
     bytes += Buffer.byteLength(JSON.stringify(report));
   }
-  return { items, next: items.length < found.length ? nameFromStored(last) : null, incomplete: listing.incomplete };
+  // A request over HTTP cannot carry a name that is not UTF-8.
+  const next = items.length < found.length ? Buffer.from(last, 'latin1').toString('hex') : null;
+  return { items, next, incomplete: listing.incomplete };
 }
