@@ -135,6 +135,13 @@ groups:
         annotations:
           summary: 'Backup {{ $labels.backup }} of pool {{ $labels.pool }} is damaged or at risk.'
           description: 'Run "ostraka status {{ $labels.pool }}" for the cause.'
+      - alert: OstrakaBackupMassChange
+        expr: ostraka_backup_mass_change == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Most files of backup {{ $labels.backup }} of pool {{ $labels.pool }} have vanished or changed.'
+          description: 'Restore what you miss, and then run "ostraka backup confirm".'
       - alert: OstrakaBackupFailed
         expr: ostraka_backup_failed == 1
         for: 15m

@@ -5,7 +5,6 @@ import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
 import { BackupService } from '../copies/backup/backup-service.js';
-import { sentBases } from '../copies/backup/sent-bases.js';
 import { scrubSchedule } from '../pool/jobs/scrub-schedule.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
@@ -31,7 +30,7 @@ export function createSchedules(
   const { objects, snapshots, tasks, gate } = pool.namespace;
   const dependencies = { pool, clock, random, log };
   const uploadExpiryDays = (): number => (gate.undecided ? 0 : pool.settings.uploadExpiryDays);
-  return {
+  const schedules: Schedules = {
     lifecycle: new LifecycleService({
       ...dependencies,
       store: objects,
@@ -46,7 +45,7 @@ export function createSchedules(
       inherited: front?.shared?.schedule,
       tasks: tasks.group(dependencies),
       gate,
-      bases: () => sentBases(pool.index),
+      bases: () => schedules.backups.neededSnapshots(),
     }),
     scrubs: tasks.group(dependencies).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
     backups: new BackupService({
@@ -57,4 +56,5 @@ export function createSchedules(
     targets: new TargetService({ ...dependencies, region: () => s3Settings()?.region ?? DEFAULT_REGION }),
     migrations: new MigrationService(dependencies),
   };
+  return schedules;
 }

@@ -7,6 +7,7 @@ import { HeldDirectory } from '../../data/disk/device/held-directory.js';
 import { isDirectoryAddress, liesIn } from '../../data/disk/object/directory-address.js';
 import { isInMemory, type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
+import { diskOnSameDrive } from '../../pool/members/devices.js';
 import type { Host } from '../api/host.js';
 
 /** No path here has symbolic links. */
@@ -104,7 +105,14 @@ export async function checkDirectory(
   const mountpoints = await configuredMountpoints();
   const configured = await Promise.all(mountpoints.map(real));
   const surroundings = { mounts, configured, disks: await Promise.all(disks.map(real)) };
-  const warnings = judgeDirectory(await real(address), surroundings, isEncrypted);
+  const path = await real(address);
+  const warnings = judgeDirectory(path, surroundings, isEncrypted);
+  const shared = await diskOnSameDrive(mounts, path, surroundings.disks);
+  if (shared !== undefined) {
+    warnings.push(
+      `${path} is on the same drive (${shared.drive}) as the pool's disk ${shared.disk}, and would be lost with it.`,
+    );
+  }
   if (host.cluster !== undefined) {
     warnings.push(
       `The backup runs on the partition's leader, ` +

@@ -18,11 +18,12 @@ export const address = about(
 );
 /**
  * The daemon reads and writes a directory with its own rights, so every operation that takes an `address` needs this.
+ * So does one that takes a `keyFile`.
  */
 export const directoryScope = {
   name: 'backup-directory',
-  when: (request: { readonly address?: unknown }): boolean =>
-    typeof request.address === 'string' && isDirectoryAddress(request.address),
+  when: (request: { readonly address?: unknown; readonly keyFile?: unknown }): boolean =>
+    request.keyFile !== undefined || (typeof request.address === 'string' && isDirectoryAddress(request.address)),
 };
 export const credentials = about(
   "The keys for a store. Without them, the daemon uses AWS's credentials file.",
@@ -31,6 +32,10 @@ export const credentials = about(
 export const key = about(
   'What opens a repository. The command derives it from the header and the key of the backup.',
   v.optional(repositoryKeySchema),
+);
+export const keyFile = about(
+  "The file on the pool's machine that holds the key. Only `doctor` reads it.",
+  v.optional(v.pipe(text, v.regex(/^\/[^\0]{1,4095}$/))),
 );
 export const limit = about('In bytes for each second.', v.optional(integer(RATE_LIMIT_MIN)));
 export const path = about('A path from the root of the pool.', v.pipe(text, v.maxLength(4096)));

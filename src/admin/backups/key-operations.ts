@@ -6,7 +6,7 @@ import { about, flag, text } from '../../base/data/schemas.js';
 import { crashOnBug, refuse } from '../../base/errors.js';
 import { refuseSealed } from '../../copies/backup/open-destination.js';
 import { operation, scoped } from '../api/operation.js';
-import { needWritable } from './fields.js';
+import { directoryScope, keyFile, needWritable } from './fields.js';
 import { type Recovery, recoveryOf, recoverySchema } from './recovery.js';
 import { sheetLines, sheetOf } from './sheet.js';
 
@@ -51,8 +51,14 @@ export const keyOperations = [
     name: 'backup-change-key',
     summary: "Replace the key that opens a backup's repository",
     access: 'named',
+    extraScope: directoryScope,
     changes: true,
-    request: { name: text, slotKey: about('The command derives it from the new key.', slotKeySchema), ...scoped },
+    request: {
+      name: text,
+      slotKey: about('The command derives it from the new key.', slotKeySchema),
+      keyFile,
+      ...scoped,
+    },
     answer: v.object({
       recovery: recoverySchema,
       old_key_opens: about('The store has not let an earlier header be deleted. Later runs try again.', flag),
@@ -65,7 +71,7 @@ export const keyOperations = [
         old_key_opens: answers.some((each) => each.old_key_opens),
       }),
     },
-    async run(host, { name, slotKey }, { connection }) {
+    async run(host, { name, slotKey, keyFile: path }, { connection }) {
       const { backups } = host;
       const { changeRepositoryKey, optionsOf } = await import('./repository-access.js');
       needWritable(host);
@@ -80,11 +86,12 @@ export const keyOperations = [
               'To encrypt it, add a backup with a key at a new address.',
             );
           }
+          const file = path === undefined ? backup.keyFile && { ...backup.keyFile, isReplaced: true } : { path };
           const { slot, oldKeyOpens } = await changeRepositoryKey(
             optionsOf(host, target, work),
             target.key,
             slotKey,
-            (key) => backups.definitions.put({ ...backup, target: { ...target, key } }),
+            (key) => backups.definitions.put({ ...backup, keyFile: file, target: { ...target, key } }),
           );
           return { recovery: recoveryOf(host, backup, slot), old_key_opens: oldKeyOpens };
         }),

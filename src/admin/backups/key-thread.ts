@@ -8,9 +8,9 @@ import { newRepositoryKey, unlockRepository } from '../../copies/backup/reposito
 
 export interface KeyQuestion {
   /** That of an existing repository. */
-  readonly header: RepositoryHeader | undefined;
+  readonly header: Pick<RepositoryHeader, 'id' | 'slots'> | undefined;
   /** It is null for a repository without a key. */
-  readonly secret: string | null;
+  readonly secret: string | Uint8Array | null;
 }
 
 /** Only a new repository has a header. */

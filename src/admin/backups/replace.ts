@@ -2,15 +2,14 @@
 import type { Settings } from '../../copies/backup/backup-service.js';
 import type { Backup } from '../../copies/backup/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
-import { formatKeep } from '../../copies/backup/retention.js';
+import { formatKeep, KEEP_COUNTS } from '../../copies/backup/retention.js';
 import { shown } from '../../copies/backup/site.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
 import { VERIFY_SECONDS } from '../../copies/backup/verification.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
-import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { replacementWarnings } from '../api/replacement.js';
 
-type Named = Readonly<Partial<Record<'every' | 'accounts' | 'path' | 'paths', unknown>>>;
+type Named = Readonly<Partial<Record<'every' | 'at' | 'away' | 'accounts' | 'path' | 'paths', unknown>>>;
 
 export function droppedPaths(old: Settings, wanted: Settings): string[] {
   const paths = chosenPaths(wanted).map(shown);
@@ -43,6 +42,13 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
 
   const { parityPercent: parity, verifySeconds } = old;
   if (old.everySeconds !== undefined && named.every === undefined) decide('--every', 'everySeconds', true);
+  if (old.timeOfDay !== undefined && named.at === undefined) {
+    decide(`--at ${old.timeOfDay}`, 'timeOfDay', settings.everySeconds === old.everySeconds);
+  }
+  if (old.awaySeconds !== undefined && named.away === undefined) {
+    decide('--away', 'awaySeconds', old.target.address === wanted.target.address);
+  }
+  if (old.guardsChanges === false && wanted.guardsChanges === undefined) dropped.push('--no-change-guard');
   if (old.accounts && named.accounts === undefined) {
     // Another destination gets the secrets only on request.
     decide('--accounts', 'accounts', old.target.address === wanted.target.address);
@@ -54,7 +60,7 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
     decide('--verify-every', 'verifySeconds', verifySeconds > 0 && verifySeconds < VERIFY_SECONDS);
   }
 
-  const periods = PERIODS.filter((period) => Boolean(old.keep?.[period]) && !wanted.keep?.[period]);
+  const periods = KEEP_COUNTS.filter((period) => Boolean(old.keep?.[period]) && !wanted.keep?.[period]);
   const counts = periods.map((period) => `${period}=${old.keep?.[period]}`);
   if (counts.length > 0) dropped.push(`--keep ${counts.join()}`);
   if (old.limit !== undefined && wanted.limit === undefined) dropped.push(`--limit ${old.limit}`);

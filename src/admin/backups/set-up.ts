@@ -11,13 +11,13 @@ import { type DestinationAccess, keepSchema, type Backup } from '../../copies/ba
 import { normaliseDestination, destinationsOverlap, refuseSealed } from '../../copies/backup/open-destination.js';
 import { pathWarnings } from '../../copies/backup/path-warnings.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
-import { formatKeep, parseKeep } from '../../copies/backup/retention.js';
+import { formatKeep, parseKeep, type Keep, KEEP_COUNTS } from '../../copies/backup/retention.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../copies/backup/repository/api.js';
 import { shown, type Work } from '../../copies/backup/site.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
-import { NO_SCHEDULE, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import { NO_SCHEDULE } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
 import { always, operation, scoped, type Parsed } from '../api/operation.js';
 import { lookUp, spelledInPool } from '../api/paths.js';
@@ -27,6 +27,7 @@ import {
   credentials,
   directoryScope,
   key,
+  keyFile,
   limit,
   namesOf,
   needWritable,
@@ -39,6 +40,7 @@ import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
 import { droppedPaths, expiryWarnings, replacing } from './replace.js';
+import { checkTiming, timingAfter, timingFields } from './timing.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
 async function headerAt(host: Host, access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
@@ -65,7 +67,7 @@ function keyFrom(
 }
 
 /** The other machine parses the counts, and would refuse every run. */
-function checkedKeep(keep: Schedule): Schedule | undefined {
+function checkedKeep(keep: Keep): Keep | undefined {
   const counts = formatKeep(keep);
   if (counts === '') refuse('EINVAL', 'the count of every period would be 0', 'To keep every point, give --keep all.');
   return parseKeep(counts);
@@ -93,7 +95,9 @@ async function directoriesOf(
   return choosePaths(found);
 }
 
-function checkDestination({ pool }: Host, { target, parityPercent }: Settings): void {
+function checkSettings({ pool }: Host, settings: Settings): void {
+  const { target, parityPercent } = settings;
+  checkTiming(settings);
   const isMirror = isSshAddress(target.address);
   if (isMirror && (target.key ?? target.credentials) !== undefined) refuse('EINVAL', 'only a repository has keys');
   if (isMirror && parityPercent) {
@@ -123,7 +127,7 @@ function define(
   replaces: boolean,
   connection: AbortSignal,
 ) {
-  checkDestination(host, settings);
+  checkSettings(host, settings);
   return host.backups.perform(connection, async (work) => {
     const examined = await examineRepository(host, settings, header, work);
     const report = await host.backups.add(settings, header, replaces, work);
@@ -131,15 +135,22 @@ function define(
   });
 }
 
+const changeGuard = about(
+  'If most files vanish or change, nothing earlier expires until `backup-confirm`. A new backup has it.',
+  v.optional(flag),
+);
+
 const setFields = {
   name: text,
   address: about('The place to which the destination has moved.', v.optional(address)),
   credentials,
   paths,
   every: about('In seconds.', v.nullish(integer(1))),
+  ...timingFields,
+  changeGuard,
   keep: about(
     'The periods that it omits keep their counts.',
-    v.nullish(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0))))),
+    v.nullish(v.strictObject(v.entriesFromList(KEEP_COUNTS, v.optional(integer(0))))),
   ),
   limit: v.nullish(integer(RATE_LIMIT_MIN)),
   accounts: v.optional(flag),
@@ -174,13 +185,15 @@ async function changed(host: Host, old: Backup, request: Parsed<typeof setFields
   const typed = request.paths?.map(namesOf);
   const choice = typed === undefined ? old : await directoriesOf(host, typed, old.whole);
   const counts = { ...NO_SCHEDULE, ...old.keep };
-  for (const period of PERIODS) counts[period] = request.keep?.[period] ?? counts[period];
+  for (const name of KEEP_COUNTS) counts[name] = request.keep?.[name] ?? counts[name] ?? 0;
   return {
     name: old.name,
     ...movedTo(host, old, request),
     path: choice.path,
     included: choice.included,
-    everySeconds: afterChange(old.everySeconds, request.every),
+    ...timingAfter(old, request),
+    guardsChanges: request.changeGuard ?? old.guardsChanges,
+    keyFile: old.keyFile,
     keep: afterChange(old.keep, request.keep && checkedKeep(counts)),
     limit: afterChange(old.limit, request.limit),
     accounts: request.accounts ?? old.accounts,
@@ -193,6 +206,9 @@ async function changed(host: Host, old: Backup, request: Parsed<typeof setFields
 const AUDITED_SETTINGS = [
   'paths',
   'every',
+  'at',
+  'away',
+  'changeGuard',
   'keep',
   'limit',
   'accounts',
@@ -248,6 +264,9 @@ export const setUpOperations = [
         'In seconds. With null, or without it in a new backup, it runs only on request.',
         v.nullish(integer(1)),
       ),
+      ...timingFields,
+      changeGuard,
+      keyFile,
       keep: about('Without it, nothing expires.', v.optional(keepSchema)),
       accounts: about('Users, keys and policies are copied too.', v.optional(flag)),
       expireOthers: about('`keep` also applies to the points that other pools have written to the repository.', off),
@@ -274,7 +293,7 @@ export const setUpOperations = [
     },
     async run(host, request, { connection }) {
       const { backups } = host;
-      const { name, secret, every, keep, accounts = false, expireOthers, replace } = request;
+      const { name, secret, keep, accounts = false, expireOthers, replace } = request;
       const place = { address: normaliseDestination(request.address), credentials: request.credentials };
       const partition = request.partitions === 'all' ? host.cluster?.partition : undefined;
       const whole = partition === undefined ? undefined : place.address;
@@ -298,7 +317,9 @@ export const setUpOperations = [
         target: destination,
         whole,
         ...choice,
-        everySeconds: every ?? undefined,
+        ...timingAfter({}, request),
+        guardsChanges: request.changeGuard,
+        keyFile: request.keyFile === undefined ? undefined : { path: request.keyFile },
         keep: keep && checkedKeep(keep),
         limit: request.limit,
         accounts,
@@ -333,7 +354,7 @@ export const setUpOperations = [
       const report = await backups.perform(connection, (work) =>
         backups.edit(request.name, work, async (old) => {
           const settings = await changed(host, old, request);
-          checkDestination(host, settings);
+          checkSettings(host, settings);
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
           if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.site, settings)));

@@ -7,6 +7,7 @@ import { configuredMountpoints } from '../../pool/config/fstab.js';
 import { liesIn } from '../../data/disk/object/directory-address.js';
 import { isInMemory, type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
+import { diskOnSameDrive } from '../../pool/members/devices.js';
 
 /** The image and most runtimes set this variable. A shell in a development container may well use its own files. */
 export const isContainer = (): boolean => process.pid === 1 || Boolean(process.env.container);
@@ -48,7 +49,7 @@ export async function refuseBareDirectories(
 /**
  * Says for each directory that will not last why that is so.
  * @param needsVolume the files of a container do not count
- * @param disks no other directory may share a file system with one of these
+ * @param disks no other directory may share a file system or a drive with one of these
  */
 export async function fleetingDirectories(
   directories: readonly string[],
@@ -57,14 +58,17 @@ export async function fleetingDirectories(
 ): Promise<Map<string, string>> {
   const mounts = await mountTable();
   const physical = await pathResolver();
+  const realDisks = await Promise.all(disks.map(async (disk) => (await physical(disk)).path));
   const found = new Map<string, string>();
   for (const directory of directories) {
     const { path } = await physical(directory);
-    const disk = disks.includes(directory)
-      ? undefined
-      : disks.find((each) => mountOf(mounts, each)?.device === mountOf(mounts, path)?.device);
+    const others = disks.includes(directory) ? [] : realDisks;
+    const disk = others.find((each) => mountOf(mounts, each)?.device === mountOf(mounts, path)?.device);
+    const shared = await diskOnSameDrive(mounts, path, others);
     if (disk !== undefined) {
       found.set(directory, `is on the file system of the disk ${disk}, and is lost with it`);
+    } else if (shared !== undefined) {
+      found.set(directory, `is on the same drive (${shared.drive}) as the disk ${shared.disk}, and is lost with it`);
     } else if (isInMemory(mounts, path)) {
       found.set(directory, 'is in memory, so a reboot loses it');
     } else if (needsVolume && isNoVolume(mounts, path)) {

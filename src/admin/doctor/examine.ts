@@ -4,13 +4,12 @@
  * operator can know stays open until dismissed.
  */
 import { DAY_SECONDS } from '../../base/limits.js';
-import { isLoopbackHost } from '../../base/net/proxies.js';
 import { plural } from '../../base/plural.js';
 import { shellWord } from '../../base/printable.js';
 import type { BackupReport } from '../../copies/backup/backup-report.js';
-import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
+import { massChangeText } from '../../copies/backup/damage-text.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
-import { backupWarnings, overdueText, spanText, copiedText } from '../monitoring/api/copies-text.js';
+import { backupWarnings, overdueText, spanText, copiedText, runsText } from '../monitoring/api/copies-text.js';
 import type { DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { survivalSentence } from '../monitoring/api/survival-text.js';
@@ -45,8 +44,12 @@ export interface Evidence {
   readonly hosts?: readonly { readonly host: string; readonly message: string }[] | undefined;
   /** Undefined if the pool's units and fstab do not decide what starts it. */
   readonly boot?: BootState | undefined;
-  /** The names and addresses of this machine. */
-  readonly ownHosts?: readonly string[];
+  /** The addresses of the backups that are on other machines. */
+  readonly elsewhere: ReadonlySet<string>;
+  /** Says of some backups, by their names, what is wrong with their key files. */
+  readonly keyFileFlaws?: ReadonlyMap<string, string>;
+  /** The highest paths that no backup copies, unless they cannot be read. */
+  readonly uncovered?: readonly string[] | undefined;
 }
 
 /** A dismissal lasts while the point has the same `cause`. */
@@ -57,6 +60,7 @@ type Verdict = Pick<Finding, 'state' | 'message' | 'command' | 'action' | 'cause
 const PERIOD_DAYS: Readonly<Record<Period, number>> = { hourly: 1 / 24, daily: 1, weekly: 7, monthly: 31, yearly: 366 };
 /** Ransomware may work for days before anyone notices. */
 const HISTORY_DAYS_MIN = 13;
+const NAMED_PATHS_MAX = 20;
 export const SUGGESTED_SCHEDULE = ['--hourly', '24', '--daily', '30', '--monthly', '12'] as const;
 
 const clusterOf = (partition: string): string => partition.replace(/\.\d+$/, '');
@@ -227,22 +231,32 @@ function intruder({ status: { backups } }: Evidence): Verdict | undefined {
   return backups?.length ? open(backups.map(({ target }) => target).join(' '), message, null, 'backups') : undefined;
 }
 
+function massChange({ status: { pool } }: Evidence, backup: BackupReport): Verdict | undefined {
+  const message = massChangeText(backup, pool);
+  if (message === undefined) return undefined;
+  return open(String(backup.mass_change?.at), message, `backup list ${pool} ${backup.name}`, 'backups');
+}
+
 function addBackup(pool: string): string {
   return `backup add ${pool} NAME --to ADDRESS --backup-key-file FILE --every 1d --keep daily=30,monthly=12`;
 }
 
-function coverage({ status: { pool, backups } }: Evidence): Verdict | undefined {
+function coverage({ status: { pool, backups }, uncovered = [] }: Evidence): Verdict | undefined {
   if (!backups) return open('unknown', 'The definitions of the backups cannot be read.', `status ${pool}`);
   if (backups.some((backup) => copiedText(backup) === '/')) return undefined;
   const paths = [...new Set(backups.map(copiedText))].join(', ');
   const message = paths === '' ? 'The pool has no backup.' : `The backups copy only ${paths}.`;
-  return open(paths, `${message} Files without one are lost with the machine.`, addBackup(pool), 'backup-add');
+  const left = paths === '' ? [] : uncovered;
+  const named = left.slice(0, NAMED_PATHS_MAX).join(', ') + (left.length > NAMED_PATHS_MAX ? ' and more' : '');
+  const gap = left.length === 0 ? '' : ` No backup covers ${named}.`;
+  const cause = [paths, ...left].join('\n');
+  return open(cause, `${message}${gap} Files without one are lost with the machine.`, addBackup(pool), 'backup-add');
 }
 
 function backupState({ status: { pool }, now, fleeting }: Evidence, backup: BackupReport): Verdict {
   const { name, last_good: good, last_failure: failure, every_seconds: every } = backup;
   const run = `backup run ${pool} ${name}`;
-  const warnings = backupWarnings(backup, pool).join(' ');
+  const warnings = backupWarnings({ ...backup, mass_change: undefined }, pool).join(' ');
   const flaw = fleeting?.get(backup.target);
   if (flaw !== undefined) return open(backup.target, `Backup "${name}" ${flaw}.`, addBackup(pool), 'backup-add');
   if (warnings !== '') {
@@ -261,28 +275,17 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
   if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
 
   const age = `Backup "${name}" has a good copy of ${copiedText(backup)} that is ${spanText(now - good.at)} old`;
-  if (every !== null) return covered(`${age}, and runs every ${spanText(every)}.`);
+  if (every !== null || backup.away_seconds !== undefined) return covered(`${age}, and runs ${runsText(backup)}.`);
   // The point returns when the operator has forgotten the backup for a month.
   const isOld = now - good.at > PERIOD_DAYS.monthly * DAY_SECONDS;
   return open(isOld ? `manual ${good.at}` : 'manual', `${age}, but runs only on request.`, run, 'backups');
-}
-
-function isElsewhere(address: string, { fleeting, ownHosts = [] }: Evidence): boolean {
-  if (isDirectoryAddress(address) || fleeting?.has(address) === true) return false;
-  const url = address.startsWith('s3://')
-    ? (new URLSearchParams(address.split('?')[1]).get('endpoint') ?? 'https://s3')
-    : address;
-  const host = URL.canParse(url) ? new URL(url).hostname : '';
-  if (host === '') return true;
-  const bareHost = host.replace(/^\[|\]$/g, '').toLowerCase();
-  return !isLoopbackHost(host) && !ownHosts.includes(bareHost);
 }
 
 function offSite(evidence: Evidence): Verdict | undefined {
   const { pool, backups } = evidence.status;
   const whole = backups?.filter((backup) => copiedText(backup) === '/') ?? [];
   const candidates = whole.length > 0 ? whole : (backups ?? []);
-  const remote = candidates.filter(({ target }) => isElsewhere(target, evidence));
+  const remote = candidates.filter(({ target }) => evidence.elsewhere.has(target) && !evidence.fleeting?.has(target));
   const good = remote.find(({ last_good: copy, overdue }) => copy !== null && !overdue);
   if (good !== undefined) {
     return covered(`Backup "${good.name}" is on another machine. Only you know whether that is in another building.`);
@@ -308,6 +311,16 @@ function backupKey({ status: { pool } }: Evidence, name: string, fingerprint: st
     `Nothing restores backup "${name}" without its key. ` +
     'Dismiss this once the key and the recovery sheet are away from this machine.';
   return open(fingerprint, message, `backup sheet ${pool} ${name}`, 'backups');
+}
+
+function keyFile(evidence: Evidence, { name, key_file: file }: BackupReport): Verdict | undefined {
+  const flaw = evidence.keyFileFlaws?.get(name);
+  if (flaw === undefined) return undefined;
+  const message =
+    `The key file ${file?.path} of backup "${name}" ${flaw}. ` +
+    'Dismiss this if "ostraka backup test-key" accepts your own copy. Otherwise set a new key while the pool works.';
+  const cause = JSON.stringify([file?.path, flaw, evidence.backupKeys.get(name)]);
+  return open(cause, message, `backup change-key ${evidence.status.pool} ${name} --new-key-file FILE`);
 }
 
 function alerts({ status, now, receivers, hosts }: Evidence): Verdict {
@@ -362,6 +375,7 @@ function startAtBoot({ status: { pool, state, mountpoint }, boot }: Evidence): V
 }
 
 export function examine(evidence: Evidence): Finding[] {
+  const backups = evidence.status.backups ?? [];
   const findings: Finding[] = [];
   const add = (threat: Threat, id: string, verdict: Verdict | undefined): void => {
     if (verdict !== undefined) findings.push({ id, threat, ...verdict });
@@ -375,9 +389,10 @@ export function examine(evidence: Evidence): Finding[] {
   add('deletion', 'snapshots', snapshots(evidence));
   add('ransomware', 'history', history(evidence));
   add('ransomware', 'intruder', intruder(evidence));
+  for (const backup of backups) add('ransomware', `mass-change:${backup.name}`, massChange(evidence, backup));
 
   add('fire', 'backup', coverage(evidence));
-  for (const backup of evidence.status.backups ?? []) {
+  for (const backup of backups) {
     add('fire', `backup:${backup.name}`, backupState(evidence, backup));
   }
   add('fire', 'off-site', offSite(evidence));
@@ -386,6 +401,7 @@ export function examine(evidence: Evidence): Finding[] {
   for (const [name, fingerprint] of evidence.backupKeys) {
     add('key', `backup-key:${name}`, backupKey(evidence, name, fingerprint));
   }
+  for (const backup of backups) add('key', `key-file:${backup.name}`, keyFile(evidence, backup));
 
   add('silence', 'alerts', alerts(evidence));
   add('silence', 'running', running(evidence));

@@ -1,10 +1,9 @@
 /** The operations that report what could still lose a pool's files, and that dismiss such a point. */
-import { hostname } from 'node:os';
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
-import { asOperatingError, orElse, refuse } from '../../base/errors.js';
-import { ownAddresses } from '../../base/net/own-addresses.js';
+import { asOperatingError, orElse, refuse, ignoreFailure } from '../../base/errors.js';
+import type { Backup } from '../../copies/backup/definitions.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
@@ -16,8 +15,11 @@ import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { Host } from '../api/host.js';
 import { operation } from '../api/operation.js';
 import { fleetingDirectories } from '../disks/bare-directories.js';
-import type { Finding } from './examine.js';
+import type { Evidence, Finding } from './examine.js';
+import { keyFileFlaw } from './key-files.js';
+import { isOnOtherMachine } from './machines.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
+import { uncoveredPaths } from './uncovered.js';
 
 /**
  * Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the
@@ -52,11 +54,28 @@ async function fleetingPlaces(
   return found;
 }
 
+async function backupEvidence(
+  host: Host,
+  backups: readonly Backup[],
+): Promise<Pick<Evidence, 'elsewhere' | 'keyFileFlaws' | 'uncovered'>> {
+  const elsewhere = new Set<string>();
+  const keyFileFlaws = new Map<string, string>();
+  for (const backup of backups) {
+    const isElsewhere = await isOnOtherMachine(backup).catch(orElse(false));
+    if (isElsewhere) elsewhere.add(backup.target.address);
+    const flaw = await keyFileFlaw(host, backup);
+    if (flaw !== undefined) keyFileFlaws.set(backup.name, flaw);
+  }
+  return { elsewhere, keyFileFlaws, uncovered: await uncoveredPaths(host.backups.site, backups).catch(ignoreFailure) };
+}
+
 async function findings(host: Host): Promise<Finding[]> {
   const { pool, clock, backups, events, scheduler } = host;
   const status = await host.status();
   const definitions = await backups.definitions.all().catch(orElse([]));
-  const addresses = definitions.map(({ target }) => target.address);
+  // The address of a disk that is away leads to some other file system.
+  const present = definitions.filter(({ awaySeconds, isAway }) => awaySeconds === undefined || isAway !== true);
+  const addresses = present.map(({ target }) => target.address);
   const backupKeys = new Map<string, string>();
   for (const { name, target } of definitions) {
     const { key, sealed, address } = target;
@@ -80,7 +99,7 @@ async function findings(host: Host): Promise<Finding[]> {
     backupKeys,
     boot: host.isServer || host.cluster !== undefined ? undefined : await readBootState(status.pool),
     fleeting: await fleetingPlaces(host, status, addresses),
-    ownHosts: [hostname().toLowerCase(), ...(await ownAddresses())],
+    ...(await backupEvidence(host, definitions)),
   });
 }
 

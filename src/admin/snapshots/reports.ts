@@ -13,8 +13,11 @@ export const snapshotReportSchema = v.object({
 });
 export type SnapshotReport = Infer<typeof snapshotReportSchema>;
 
+const baseOf = about('The backup that keeps the snapshot, to find what has changed since.', v.optional(text));
+
 export const listedSnapshotSchema = v.object({
   ...snapshotReportSchema.entries,
+  base_of: baseOf,
   freed_bytes: about(
     'The file data that deleting only this snapshot would free. Null if it could not be counted.',
     v.nullable(count),
@@ -77,6 +80,7 @@ export type RestoreOmission = Infer<typeof restoreOmissionSchema>;
 
 export const deletionStateSchema = v.object({
   deleted: about('The snapshot is gone, and its data is being freed.', flag),
+  base_of: baseOf,
   done_bytes: count,
   total_bytes: about('Null if it could not be counted.', v.nullable(count)),
 });

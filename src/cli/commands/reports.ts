@@ -3,7 +3,7 @@ import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { HealResult } from '../../engine/durability/repair/heal.js';
 import type { ClassReport, Survival } from '../../admin/monitoring/api/class-report.js';
-import { progressText, spanText, transferText } from '../../admin/monitoring/api/copies-text.js';
+import { progressText, transferText, runsText } from '../../admin/monitoring/api/copies-text.js';
 import type { UploadsSummary } from '../../admin/monitoring/api/server-report.js';
 import type { StatusReport, DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { backlogText } from '../../admin/monitoring/api/targets-text.js';
@@ -64,18 +64,20 @@ export function uploadsText(uploads: UploadsSummary | undefined): string | undef
 }
 
 function backupText({ colours }: Output, backup: BackupReport): string {
-  const { name, last_good: good, last_failure: failure, every_seconds: every, running } = backup;
+  const { name, last_good: good, last_failure: failure, free_space: free, running } = backup;
   const noCopy = backup.damage ? 'no good copy' : 'no copy yet';
   const age = good === null ? noCopy : `last good copy ${formatSince(good.at)}`;
   const state = backup.overdue ? colours.red(`overdue, ${age}`) : age;
   const readBack = backup.verified_at ? `all read back ${formatSince(backup.verified_at)}` : 'not all read back yet';
   return present(
     `${name}: ${state}`,
-    every === null ? 'runs on request' : `runs every ${spanText(every)}`,
+    `runs ${runsText(backup)}`,
+    backup.is_away === true && 'its disk is away',
     running !== null && progressText(running),
     failure !== null && colours.yellow(`failed ${formatSince(failure.at)}: ${failure.message}`),
     Boolean(backup.damage) && colours.red('damaged'),
     good !== null && readBack,
+    free !== undefined && `${formatBytes(free.bytes)} free`,
   ).join('; ');
 }
 

@@ -35,6 +35,16 @@ export const damageSchema = v.object({
 
 export const riskSchema = v.object({ certain: about('False if the setting cannot be read.', flag), message: text });
 
+export const massChangeSchema = v.object({
+  since: about('The time of the last state before the change.', count),
+  at: about('The time of the first state after it.', count),
+  files: about('The number of files before it.', count),
+  percent: about('An estimate of the share of them that has vanished or changed.', count),
+});
+export type MassChange = Infer<typeof massChangeSchema>;
+
+export const freeSpaceSchema = v.object({ bytes: count, at: about('When it was measured.', count) });
+
 export const backupReportSchema = v.object({
   name: text,
   cluster_target: about('The address of the backup of the whole cluster, if this is a part of one.', v.optional(text)),
@@ -50,7 +60,10 @@ export const backupReportSchema = v.object({
   created_at: count,
   last_good: about('The newest copy that was found complete.', v.nullable(goodCopySchema)),
   last_failure: about('It is null unless the last run or check failed.', v.nullable(failureSchema)),
-  overdue: about('The last good copy, or the backup itself if it has none, is older than two intervals.', flag),
+  overdue: about(
+    'The last good copy, or the backup itself if it has none, is older than two intervals, or than `away_seconds`.',
+    flag,
+  ),
   running: v.nullable(transferProgressSchema),
   // A daemon of an earlier release does not report the rest.
   damage: v.optional(v.nullable(damageSchema)),
@@ -60,6 +73,17 @@ export const backupReportSchema = v.object({
   parity_percent: about('It is null for the default.', v.optional(v.nullable(count))),
   accounts: v.optional(flag),
   expire_others: v.optional(flag),
+  time_of_day: about('When the runs start, as HH:MM in `time_zone`.', v.optional(text)),
+  time_zone: v.optional(text),
+  away_seconds: about('The disk is meant to be away, and its copy may get this old.', v.optional(count)),
+  is_away: about('Such a disk is not there now.', v.optional(flag)),
+  change_guard: v.optional(flag),
+  mass_change: about('Nothing from before it expires until `backup-confirm`.', v.optional(massChangeSchema)),
+  free_space: about('That of the destination. A bucket does not tell it.', v.optional(freeSpaceSchema)),
+  key_file: about(
+    'The file from which a command has read the key, and whether the key was changed since.',
+    v.optional(v.object({ path: text, is_replaced: flag })),
+  ),
 });
 export type BackupReport = Infer<typeof backupReportSchema>;
 

@@ -15,7 +15,8 @@ import { pump } from './transfer/pump.js';
 import { isSshAddress } from './ssh/address.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import { definitionsFor, stateAt } from './carried-definitions.js';
-import { damageRemedy, damageText } from './damage-text.js';
+import { ChangeGuard, isHeldBy } from './change-guard.js';
+import { damageRemedy, damageText, massChangeText } from './damage-text.js';
 import type { Backup, Definitions } from './definitions.js';
 import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
@@ -40,6 +41,7 @@ const quoted = (paths: readonly string[]): string => paths.map((path) => `"${pat
 export class BackupRun {
   readonly #notes = new Set<string>();
   readonly #verification: Verification;
+  readonly #guard: ChangeGuard;
   #expired = 0;
   #repaired = 0;
   #mapMark: string | undefined;
@@ -54,6 +56,7 @@ export class BackupRun {
     this.#verification = new Verification(site, destination, backup, (fields) =>
       definitions.update(backup.name, fields),
     );
+    this.#guard = new ChangeGuard(site, this.#verification, destination, work.signal);
   }
 
   private get backup(): Backup {
@@ -66,6 +69,8 @@ export class BackupRun {
 
   async run(): Promise<RunResult> {
     const { site, backup, destination, work } = this;
+    // A directory that is gone has no states, and would lose its base below.
+    await this.#absentPaths();
     const states = await site.states(backup.path, backup.included);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await destination.standing(states, own, work.force);
@@ -124,6 +129,8 @@ export class BackupRun {
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
     }
     for (const { message } of risks) this.#notes.add(message);
+    const massChange = massChangeText({ name: backup.name, mass_change: backup.massChange?.report }, 'POOL');
+    if (massChange !== undefined) this.#notes.add(massChange);
 
     const gaps: string[] = [];
     if (damage?.newest === true) gaps.push(damageText(damage));
@@ -244,7 +251,11 @@ export class BackupRun {
 
   async #dropExcept(...kept: readonly (Snapshot | undefined)[]): Promise<void> {
     if (this.site.pool.readOnlyReason !== undefined) return;
-    const left = await dropOwnSnapshots(this.site, this.#own, kept);
+    const { site, backup } = this;
+    // The last state may be no base any more, but the guard has yet to decide whether it is needed.
+    const isGuarded = (each: Snapshot): boolean => each.id === backup.census?.snapshot || isHeldBy(backup, each);
+    const guarded = site.pool.namespace.snapshots.all().filter(isGuarded);
+    const left = await dropOwnSnapshots(site, this.#own, [...kept, ...guarded]);
     if (left.length < this.#own.length) await this.#record(left);
   }
 
@@ -273,7 +284,9 @@ export class BackupRun {
 
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
-    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot) || absent.length > 0;
+    if (!isPresent(snapshot)) await this.#guard.compare(snapshot, base?.snapshot);
+    const mayLackFiles = absent.length > 0 || this.backup.massChange !== undefined;
+    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot) || mayLackFiles;
     if (keepsAll && (await destination.canKeepAll?.()) === false) {
       this.#notes.add(
         'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
@@ -292,6 +305,7 @@ export class BackupRun {
       keep: keepsAll ? undefined : backup.keep,
     };
     const sentBefore = destination.sentBytes;
+    const changesBefore = work.gauge.changes;
     let { missing } = outgoing;
     try {
       const delivered = await pump(outgoing, await destination.incoming(delivery), 'sending', work);
@@ -326,13 +340,17 @@ export class BackupRun {
     const copy = { state: transfer.target.id, report, missing, absentPaths, sources };
     this.#repaired += await this.#verification.afterRun(copy);
     // Nothing can continue from the present files, so the base stays.
-    if (!isPresent(snapshot)) await this.#dropExcept(snapshot);
+    if (!isPresent(snapshot)) {
+      const changes = isResumed ? undefined : work.gauge.changes - changesBefore;
+      await this.#guard.advance(snapshot, base?.snapshot, changes);
+      await this.#dropExcept(snapshot);
+    }
     await this.#expire(delivery);
     return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
   }
 
-  /** Returns the directories of the backup that the snapshot lacks. @throws OperatingError if it lacks all */
-  async #absentPaths(snapshot: Snapshot): Promise<string[]> {
+  /** Returns the directories of the backup that a snapshot or the pool lacks. @throws OperatingError if it lacks all */
+  async #absentPaths(snapshot?: Snapshot): Promise<string[]> {
     const { site, backup } = this;
     const paths = chosenPaths(backup);
     const absent: string[] = [];

@@ -16,15 +16,20 @@ import type { RepositoryHeader } from './repository/api.js';
 import { BACKUPS_MAX } from '../../pool/limits.js';
 import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report.js';
 import { BackupRun, dropOwnSnapshots } from './backup-run.js';
+import { isHeldBy } from './change-guard.js';
 import { type Backup, checkBackupName, Definitions, noSuchBackup, type DestinationAccess } from './definitions.js';
 import type { OpenPart } from './choose-parts.js';
 import { isSshAddress } from './ssh/address.js';
 import { Meter } from './meter.js';
 import { destinationsOverlap, openDestination, reconnecting, withDestination } from './open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
-import { type CheckResult, INCOMPLETE, type PointReport, type RunResult } from './results.js';
+import type { CheckResult, PointReport, RunResult } from './results.js';
 import { Site, type SiteOptions, type Work } from './site.js';
 import type { Delivered, Destination, DestinationOptions } from './destination.js';
+import { DiskWatch } from './disk-watch.js';
+import { forgetPoints } from './forget.js';
+import { isDue } from './schedule.js';
+import { sentBases } from './sent-bases.js';
 import { Verification } from './verification.js';
 import { partAddress } from './transfer/part-address.js';
 
@@ -39,6 +44,10 @@ const SCHEDULED_RUNS_MAX = 2;
 const MESSAGE_CHARACTERS_MAX = 2000;
 /** If a repository cannot be opened for one of these reasons, its address has answered without the backup. */
 const REPOSITORY_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBADMSG', 'ENOTEMPTY'];
+/** For a disk that is meant to be away, these reasons say that none or another one is in its place. */
+const DISK_IS_AWAY: readonly string[] = ['ENXIO', 'ENODEV', 'EXDEV', 'ENOTEMPTY'];
+/** Only an attempt finds a disk that an automounter would mount. */
+const AWAY_RETRY_MS = 3_600_000;
 
 export type Settings = Pick<
   Backup,
@@ -48,6 +57,10 @@ export type Settings = Pick<
   | 'path'
   | 'included'
   | 'everySeconds'
+  | 'timeOfDay'
+  | 'awaySeconds'
+  | 'guardsChanges'
+  | 'keyFile'
   | 'keep'
   | 'limit'
   | 'accounts'
@@ -60,25 +73,15 @@ interface AbortableWork extends Work {
   readonly abort: AbortController;
 }
 
-/**
- * A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour.
- */
-function isDue(backup: Backup, nowSeconds: number): boolean {
-  const { everySeconds, lastGood, lastFailure, damage } = backup;
-  const lastRunSeconds = backup.lastRunSeconds ?? lastGood?.at;
-  if (everySeconds === undefined) return false;
-  // A retry would not find the files that the pool cannot read.
-  const needsRetry = lastFailure === undefined ? damage?.newest === true : lastFailure.code !== INCOMPLETE;
-  return (
-    lastRunSeconds === undefined ||
-    needsRetry ||
-    Math.floor(nowSeconds / everySeconds) !== Math.floor(lastRunSeconds / everySeconds)
-  );
-}
-
 /** A repository is known by its id, wherever it lies. A mirror has only its address. */
 function isSameDestination(a: DestinationAccess, b: DestinationAccess): boolean {
   return (a.key?.store ?? a.address) === (b.key?.store ?? b.address);
+}
+
+/** Two disks that are meant to be away may have the same mount point. */
+function takeTurns(a: Settings, b: Settings): boolean {
+  const areAway = a.awaySeconds !== undefined && b.awaySeconds !== undefined;
+  return areAway && a.target.address === b.target.address && !isSameDestination(a.target, b.target);
 }
 
 export class BackupService implements CopiesReporter {
@@ -89,6 +92,9 @@ export class BackupService implements CopiesReporter {
   readonly #owners = new Map<string, { readonly work: AbortableWork; readonly ended: Promise<unknown> }>();
   readonly #scheduled = new Set<string>();
   readonly #retries = new Map<string, { readonly failures: number; readonly atMs: number }>();
+  readonly #disks = new DiskWatch();
+  /** The backups whose disks have come or gone since their last runs began. */
+  readonly #changedDisks = new Set<string>();
   readonly #adding = new Mutex();
   readonly #task: Task;
 
@@ -195,12 +201,37 @@ export class BackupService implements CopiesReporter {
     return withDestination(access, { ...work, random: this.site.random, limit }, use);
   }
 
-  #withDestinationOf<T>(
-    { target, limit, parityPercent }: Backup,
-    work: Work,
-    use: (destination: Destination) => Promise<T>,
-  ): Promise<T> {
-    return this.withDestination(target, limit, { ...work, parityPercent }, use);
+  #withDestinationOf<T>(backup: Backup, work: Work, use: (destination: Destination) => Promise<T>): Promise<T> {
+    const { name, target, limit, parityPercent } = backup;
+    return this.withDestination(target, limit, { ...work, parityPercent }, async (destination) => {
+      if (backup.isAway === true) await this.definitions.update(name, { isAway: undefined });
+      try {
+        const result = await use(destination);
+        await this.#recordPlace(name, destination).catch(ignoreFailure);
+        return result;
+      } catch (thrown) {
+        // A disk that has hung or gone must not be asked again.
+        if (isErrno(thrown, 'ENOSPC')) await this.#recordPlace(name, destination).catch(ignoreFailure);
+        throw thrown;
+      }
+    });
+  }
+
+  async #recordPlace(name: string, destination: Destination): Promise<void> {
+    const place = await destination.place?.();
+    if (place === undefined) return;
+    const { freeBytes: bytes, isThisMachine } = place;
+    const freeSpace = bytes === undefined ? undefined : { bytes, at: this.site.clock.now().seconds };
+    await this.definitions.update(name, { freeSpace, isThisMachine });
+  }
+
+  /** Follows a failure to open a destination. The absence of a disk that is meant to be away is no fault. */
+  async #refuseIfAway({ name, target, awaySeconds, lastFailure }: Backup, thrown: unknown): Promise<void> {
+    if (awaySeconds === undefined || !DISK_IS_AWAY.includes(asOperatingError(thrown).code)) return;
+    this.#retries.set(name, { failures: 0, atMs: this.site.clock.monotonicMs() + AWAY_RETRY_MS });
+    const wasUnplugged = DISK_IS_AWAY.includes(lastFailure?.code ?? '');
+    await this.definitions.update(name, { isAway: true, lastFailure: wasUnplugged ? undefined : lastFailure });
+    refuse('ENXIO', `the disk of backup "${name}" is not at ${target.address}`, 'Plug it in, and mount it.');
   }
 
   /**
@@ -338,22 +369,24 @@ export class BackupService implements CopiesReporter {
     return this.#adding.enqueue(() =>
       this.change(name, work, async (old) => {
         const settings = await change(old);
-        if (settings.target === old.target) return this.#store(old, settings);
         await this.#refuseRival(settings);
+        if (settings.target === old.target) return this.#store(old, settings);
         const points = await this.withDestination(settings.target, undefined, work, (opened) => opened.points());
         return this.#store(old, settings, points);
       }),
     );
   }
 
-  async #refuseRival({ name, target }: Settings): Promise<void> {
+  async #refuseRival(settings: Settings): Promise<void> {
+    const { name, target } = settings;
     const all = await this.definitions.all();
-    const rival = all.find((each) => each.name !== name && destinationsOverlap(each.target.address, target.address));
+    const others = all.filter((each) => each.name !== name && !takeTurns(each, settings));
+    const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
     if (rival !== undefined) {
       refuse(
         'EEXIST',
         `the backup "${rival.name}" already uses this address`,
-        'Give each backup a directory or a prefix of its own.',
+        'Give each backup a directory or a prefix of its own. Disks that take turns at one address each need --away.',
       );
     }
   }
@@ -371,7 +404,9 @@ export class BackupService implements CopiesReporter {
       isSameDestination(old.target, target) &&
       (old.target.address === target.address || points.some(({ state }) => state === old.lastState));
     const history = isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
-    const backup = { ...history, ...settings };
+    // No change of the settings confirms a mass change, or hides one that the next run would find.
+    const guard = { census: settings.guardsChanges === false ? undefined : old?.census, massChange: old?.massChange };
+    const backup = { ...history, ...guard, ...settings };
     await this.definitions.put(backup);
     this.#retries.delete(name);
     return backupReport(backup, this.site.clock.now().seconds, null);
@@ -406,10 +441,13 @@ export class BackupService implements CopiesReporter {
       if (!names.includes(name)) noSuchBackup(name);
       // A definition that cannot be read must be removable too.
       const backup = await this.definitions.get(name).catch(ignoreFailure);
-      const kept = keepsSnapshots ? this.site.pool.namespace.snapshots.all() : [];
+      const all = this.site.pool.namespace.snapshots.all();
+      const kept = all.filter((snapshot) => keepsSnapshots || (backup !== undefined && isHeldBy(backup, snapshot)));
       const left = await dropOwnSnapshots(this.site, backup?.snapshots ?? [], kept);
       await this.definitions.delete(name);
       this.#retries.delete(name);
+      this.#disks.forget(name);
+      this.#changedDisks.delete(name);
       return left.map((snapshot) => snapshot.name);
     });
   }
@@ -433,6 +471,7 @@ export class BackupService implements CopiesReporter {
       } catch (thrown) {
         const { code, message } = asOperatingError(thrown);
         if (work.signal.aborted) throw asOperatingError(work.signal.reason);
+        if (!isOpen) await this.#refuseIfAway(backup, thrown);
         const failures = (this.#retries.get(name)?.failures ?? 0) + 1;
         const pauseMs = Math.min(backoffMs(RETRY, failures), 1000 * (backup.everySeconds ?? Infinity));
         this.#retries.set(name, { failures, atMs: site.clock.monotonicMs() + pauseMs });
@@ -482,49 +521,56 @@ export class BackupService implements CopiesReporter {
         if (backup.checkFailed === true) await verification.update({ lastFailure: undefined, checkFailed: undefined });
         return checkResult(backup, verdict);
       }).catch(async (thrown: unknown) => {
+        if (!isOpen) await this.#refuseIfAway(backup, thrown);
         if (!work.signal.aborted) await this.#recordFailure(backup, asOperatingError(thrown), isOpen, true);
         throw thrown;
       });
     });
   }
 
-  /** Removes points from a backup's repository. The last copy and the last good one stay. */
-  forget(name: string, named: readonly string[] | 'damaged', work: AbortableWork): Promise<Delivered> {
+  /** Removes points from a backup's repository. @param takesLastCopy otherwise those of `lastCopies` stay */
+  forget(
+    name: string,
+    named: readonly string[] | 'damaged',
+    work: AbortableWork,
+    takesLastCopy = false,
+  ): Promise<Delivered> {
     return this.#exclusively(name, work, false, async () => {
       const backup = await this.definitions.get(name);
-      return this.#withDestinationOf(backup, work, async (destination) => {
-        if (destination.forget === undefined) {
-          refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
-        }
-        if (this.site.pool.namespace.gate.undecided) {
-          refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
-        }
-
-        const verification = this.#verification(backup, destination);
-        // What was missing at the last check may be back.
-        const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
-        if (named === 'damaged' && mayReturn === true) {
-          refuse(
-            'EBUSY',
-            'the store refuses to serve some objects, so it is unknown whether their points are lost',
-            '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
-          );
-        }
-
-        const { lastState, goodState } = verification.backup;
-        const all = await destination.points();
-        const kept = all.filter(({ state }) => state === lastState || state === goodState).map(({ point }) => point);
-        const points =
-          named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
-        if (points.some((point) => kept.includes(point))) {
-          refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
-        }
-
-        const result = await destination.forget(points);
-        await verification.afterExpiry();
-        return result;
-      });
+      if (this.site.pool.namespace.gate.undecided) {
+        refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+      }
+      return this.#withDestinationOf(backup, work, (destination) =>
+        forgetPoints(destination, this.#verification(backup, destination), named, takesLastCopy),
+      );
     });
+  }
+
+  /** Lets what precedes a mass change expire again. Returns false if there was none. */
+  async confirm(name: string, work: AbortableWork): Promise<boolean> {
+    const { massChange } = await this.definitions.get(name);
+    if (massChange === undefined) return false;
+    await this.change(name, work, () => this.definitions.update(name, { massChange: undefined }));
+    return true;
+  }
+
+  /** Returns the ids of the snapshots that the snapshot schedule must not delete. */
+  async neededSnapshots(): Promise<ReadonlySet<number>> {
+    const { index, namespace } = this.site.pool;
+    const backups = await this.definitions.readable();
+    const held = namespace.snapshots.all().filter((snapshot) => backups.some((backup) => isHeldBy(backup, snapshot)));
+    return new Set([...held.map(({ id }) => id), ...(await sentBases(index))]);
+  }
+
+  /** Returns the name of the backup that keeps each snapshot, by the snapshot's id. */
+  async bases(): Promise<ReadonlyMap<number | undefined, string>> {
+    const backups = await this.definitions.readable().catch(orElse([]));
+    return new Map(backups.flatMap(({ name, snapshots }) => snapshots.map(({ id }) => [id, name] as const)));
+  }
+
+  async #watchDisk(backup: Backup, work: Work): Promise<void> {
+    const hasChanged = await this.#disks.hasChanged(backup, work);
+    if (hasChanged) this.#changedDisks.add(backup.name);
   }
 
   /** Starts the runs that are due, the longest overdue first. */
@@ -532,13 +578,20 @@ export class BackupService implements CopiesReporter {
     const { clock } = this.site;
     const busy = new Set(this.#owners.keys());
     const backups = await this.definitions.readable();
-    const due = backups.filter((backup) => isDue(backup, clock.now().seconds));
+    for (const backup of backups.filter(({ awaySeconds }) => awaySeconds !== undefined)) {
+      // A disk that hangs must not hold up the other backups.
+      void this.perform(undefined, (work) => this.#watchDisk(backup, work)).catch(ignoreFailure);
+    }
+
+    const pauses = ({ name }: Backup): boolean => clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
+    const due = backups.filter(
+      (backup) => this.#changedDisks.has(backup.name) || (isDue(backup, clock.now().seconds) && !pauses(backup)),
+    );
     const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
-      const mustWait =
-        busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
-      if (mustWait || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
+      if (busy.has(name) || this.#owners.has(name) || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
       this.#scheduled.add(name);
+      this.#changedDisks.delete(name);
       void this.perform(undefined, (work) => this.run(name, false, work, true))
         .catch(ignoreFailure)
         .finally(() => this.#scheduled.delete(name));

@@ -19,12 +19,26 @@ export function damageText({
   return `${plural(objects, 'object')} in its repository could not be repaired`;
 }
 
+/** It names no file either. */
+export function massChangeText(
+  { name, mass_change: change }: Pick<BackupReport, 'name' | 'mass_change'>,
+  pool: string,
+): string | undefined {
+  if (change === undefined) return undefined;
+  const since = new Date(change.since * 1000).toISOString().slice(0, -5).replace('T', ' ');
+  return (
+    `About ${change.percent} % of the ${plural(change.files, 'file')} of backup "${name}" have vanished or changed ` +
+    `since ${since} UTC. Its points and the earlier snapshots do not expire. Restore what you miss, ` +
+    `and then run "ostraka backup confirm ${pool} ${name}".`
+  );
+}
+
 export function damageRemedy({ name, damage }: Pick<BackupReport, 'name' | 'damage'>, pool: string): string {
   if (damage?.newest === true) {
     return `"ostraka backup run ${pool} ${name}" sends the data again, and names the files that the pool cannot read.`;
   }
   const forget = damage?.points.length
-    ? `, and "ostraka backup forget ${pool} ${name} --damaged" removes those points`
+    ? `, and "ostraka backup forget ${pool} ${name} --damaged" removes those points, unless they are the last copy`
     : '';
   return `"ostraka backup check ${pool} ${name}" has the details${forget}.`;
 }

@@ -22,9 +22,32 @@ import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
 import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import { sealedDestination } from '../../pool/secrets/plain-rows.js';
 import { ownedSchema } from './part-record.js';
-import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backup-report.js';
+import {
+  damageSchema,
+  failureSchema,
+  freeSpaceSchema,
+  goodCopySchema,
+  massChangeSchema,
+  riskSchema,
+} from './backup-report.js';
 
-export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
+export const keepSchema = v.strictObject({
+  ...v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)),
+  last: v.optional(integer(0, SCHEDULE_COUNT_MAX)),
+});
+
+export const timeOfDaySchema = v.pipe(text, v.regex(/^([01]\d|2[0-3]):[0-5]\d$/));
+
+/** The files of a backup in one snapshot. `drift` counts the changes since `files` was counted. */
+const censusSchema = v.object({
+  snapshot: count,
+  at: count,
+  files: count,
+  drift: count,
+  /** The inode, the size and the modification time of some files. */
+  sample: v.array(v.tuple([count, count, v.number()])),
+});
+export type Census = Infer<typeof censusSchema>;
 
 const secret = v.pipe(text, v.nonEmpty(), v.maxLength(4096));
 export const credentialsSchema = v.object({
@@ -55,6 +78,13 @@ const backupSchema = v.looseObject({
   /** Only these directories below `path` are copied. */
   included: v.optional(v.array(texts)),
   everySeconds: v.optional(integer(1)),
+  timeOfDay: v.optional(timeOfDaySchema),
+  /** The disk is meant to be away, and its copy may get this old. */
+  awaySeconds: v.optional(integer(1)),
+  /** The default is true. */
+  guardsChanges: v.optional(flag),
+  /** The file from which a command has read the key, and whether the key was changed since. */
+  keyFile: v.optional(v.object({ path: text, isReplaced: v.optional(flag) })),
   keep: v.optional(keepSchema),
   limit: v.optional(integer(1)),
   /** In both, 0 means off. Without them, the defaults apply. */
@@ -90,6 +120,14 @@ const backupSchema = v.looseObject({
   lastFailure: v.optional(failureSchema),
   /** The next copy must not rely on the last, which a check has found damaged. */
   startsOver: v.optional(flag),
+  census: v.optional(censusSchema),
+  /** No point expires until the operator confirms it, and no snapshot with a lower id than `snapshot`. */
+  massChange: v.optional(v.object({ report: massChangeSchema, snapshot: count })),
+  /** The last attempt has not found a disk that is meant to be away. */
+  isAway: v.optional(flag),
+  freeSpace: v.optional(freeSpaceSchema),
+  /** The other pool of a mirror runs on this machine. */
+  isThisMachine: v.optional(flag),
 });
 export type Backup = Infer<typeof backupSchema>;
 

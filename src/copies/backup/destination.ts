@@ -7,10 +7,10 @@ import type { FileRange, MissingFile, MissingFiles } from '../../engine/namespac
 import type { Incoming, KeptState, Outgoing, ReadRange } from '../../engine/namespace/api/mirrors.js';
 import type { Barriers } from '../../engine/namespace/api/restore-plan.js';
 import type { Checked, CheckOptions, Findings } from './repository/api.js';
-import type { Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { BackupReport } from './backup-report.js';
 import type { Backup } from './definitions.js';
 import type { PointReport } from './results.js';
+import type { Keep } from './retention.js';
 import type { Work } from './site.js';
 
 export interface DestinationOptions extends Work {
@@ -31,10 +31,16 @@ export interface Delivery {
   readonly isReturn: boolean;
   readonly force: boolean;
   /** Without it, nothing expires. */
-  readonly keep: Schedule | undefined;
+  readonly keep: Keep | undefined;
   /** The source may be out of date (I14) or lack files, so a destination must not apply counts of its own. */
   readonly keepsAll?: boolean;
   readonly expiresOthers: boolean;
+}
+
+/** What a destination has told of the place where it lies. */
+export interface Place {
+  readonly freeBytes?: number | undefined;
+  readonly isThisMachine?: boolean | undefined;
 }
 
 export interface Delivered {
@@ -112,8 +118,10 @@ export interface Destination {
   findings?(): Promise<Findings | undefined>;
   /** Returns the points that `points` leaves out, because their records are damaged. */
   unreadablePoints?(): Promise<string[]>;
-  /** Removes points, whatever `keep` says. */
+  /** Removes points, whatever `keep` says, and frees their space at once. */
   forget?(points: readonly string[]): Promise<Delivered>;
+  /** A bucket tells nothing, and another pool only when it has received a state. */
+  place?(): Promise<Place | undefined>;
   /** It never rejects. */
   close(): Promise<void>;
 }

@@ -16,6 +16,8 @@ const weightOf = ({ count, bytes }: Amount): number => bytes + count * CHANGE_WE
 export class Meter implements Gauge {
   /** While a command waits for another run, it shows the progress of that one. */
   follows: Meter | undefined;
+  /** The changes to files and names that all steps so far have transferred. */
+  changes = 0;
   #step: Step = 'connecting';
   #progress: Progress;
   #isMirror = false;
@@ -50,6 +52,7 @@ export class Meter implements Gauge {
 
   advance(done: Amount): void {
     this.#retrying = null;
+    this.changes += done.count;
     if (this.#isMirror) return;
     this.#doneBytes += done.bytes;
     this.#progress.advance(weightOf(done));

@@ -7,10 +7,13 @@ import type { Backup } from './definitions.js';
 import { type CheckResult, incompleteOf } from './results.js';
 import { formatKeep } from './retention.js';
 import type { Verdict } from './destination.js';
+import { timeZone } from './schedule.js';
 import { VERIFY_SECONDS } from './verification.js';
 
 export function backupReport(backup: Backup, nowSeconds: number, running: TransferProgress | null): BackupReport {
   const { everySeconds = null, keep, createdSeconds, lastGood = null } = backup;
+  const { timeOfDay, awaySeconds, massChange, freeSpace, keyFile } = backup;
+  const ageMax = awaySeconds ?? 2 * (everySeconds ?? Infinity);
   return {
     name: backup.name,
     target: backup.target.address,
@@ -23,7 +26,7 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     created_at: createdSeconds,
     last_good: lastGood,
     last_failure: backup.lastFailure ?? null,
-    overdue: everySeconds !== null && nowSeconds - (lastGood?.at ?? createdSeconds) > 2 * everySeconds,
+    overdue: nowSeconds - (lastGood?.at ?? createdSeconds) > ageMax,
     running,
     damage: backup.damage ?? null,
     risks: backup.risks ?? [],
@@ -32,6 +35,12 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     parity_percent: backup.parityPercent ?? null,
     accounts: backup.accounts,
     expire_others: backup.expiresOthers,
+    change_guard: backup.guardsChanges !== false,
+    ...(timeOfDay !== undefined && { time_of_day: timeOfDay, time_zone: timeZone() }),
+    ...(awaySeconds !== undefined && { away_seconds: awaySeconds, is_away: backup.isAway === true }),
+    ...(massChange && { mass_change: massChange.report }),
+    ...(freeSpace && { free_space: freeSpace }),
+    ...(keyFile && { key_file: { path: keyFile.path, is_replaced: keyFile.isReplaced === true } }),
   };
 }
 

@@ -1,6 +1,8 @@
 /** A prefix in an S3 store as the destination of a backup. */
 import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { HeldDirectory } from '../../data/disk/device/held-directory.js';
+import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { Included } from '../../engine/namespace/api/included-paths.js';
 import type { FileRange, MissingFile } from '../../engine/namespace/api/missing-files.js';
 import type { Incoming, KeptState } from '../../engine/namespace/api/mirrors.js';
@@ -19,8 +21,10 @@ import type {
   Download,
   Destination,
   DestinationOptions,
+  Place,
   Verdict,
 } from './destination.js';
+import { lastCopies, lastCopiesText } from './last-copies.js';
 
 export function repositoryOptions(
   { address, credentials }: DestinationAccess,
@@ -38,15 +42,30 @@ export function repositoryOptions(
   };
 }
 
+function reportOf({ number, state, source, paths, bytes, addedBytes, nodes }: Point): PointReport {
+  return {
+    point: String(number),
+    state: state.id,
+    at: state.createdSeconds,
+    bytes,
+    added_bytes: addedBytes,
+    files: nodes,
+    pool: source,
+    paths,
+  };
+}
+
 export class RepositoryDestination implements Destination {
   constructor(
     private readonly repository: Repository,
     private readonly options: DestinationOptions,
+    private readonly address?: string,
   ) {}
 
   static async open(access: DestinationAccess, options: DestinationOptions): Promise<RepositoryDestination> {
     const key = access.key ?? refuse('EINVAL', 'the request for a repository needs the field "key"');
-    return new RepositoryDestination(await openRepository(repositoryOptions(access, options), key), options);
+    const repository = await openRepository(repositoryOptions(access, options), key);
+    return new RepositoryDestination(repository, options, access.address);
   }
 
   get sentBytes(): number {
@@ -59,18 +78,7 @@ export class RepositoryDestination implements Destination {
 
   async points(): Promise<PointReport[]> {
     const points = await this.repository.points();
-    return points.map(({ number, state, source, paths, bytes, addedBytes, nodes }) => {
-      return {
-        point: String(number),
-        state: state.id,
-        at: state.createdSeconds,
-        bytes,
-        added_bytes: addedBytes,
-        files: nodes,
-        pool: source,
-        paths,
-      };
-    });
+    return points.map(reportOf);
   }
 
   /** A repository knows files by their inode numbers, which a received state has in common with no point. */
@@ -98,7 +106,9 @@ export class RepositoryDestination implements Destination {
     { goodState, damage }: Pick<Backup, 'goodState' | 'damage'>,
   ): Promise<Delivered> {
     const all = await this.repository.points();
-    const own = all.filter(({ source }) => expiresOthers || source === transfer.source);
+    // Until this pool has made a good copy, nothing takes the place of the others, and their damage may be unknown.
+    const includesOthers = expiresOthers && goodState !== undefined;
+    const own = all.filter(({ source }) => includesOthers || source === transfer.source);
     const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
     const good = own.findIndex(({ state }) => state.id === goodState);
     // What the last copy lacks may be left only in a point before a whole copy, which therefore stays too.
@@ -109,8 +119,25 @@ export class RepositoryDestination implements Destination {
       if (point.source !== transfer.source) return true;
       return at > good && (point.isFull || own[at + 1]?.isFull === true);
     };
-    const { expired, notes } = await this.#remove(old.filter((point) => !mayBeNeeded(point)));
-    if (keep !== undefined && own.length < all.length) {
+    const reports = all.map(reportOf);
+    const newest = lastCopies(reports);
+    const last = lastCopies(reports, damage?.points);
+    const isLastCopy = ({ number, source }: Point): boolean => {
+      // While the pool cannot read a file, every run adds a damaged point. `mayBeNeeded` chooses among those.
+      const isIncomplete =
+        source === transfer.source && damage?.newest === true && damage.points.includes(String(number));
+      return (isIncomplete ? newest : last).includes(String(number));
+    };
+    const unneeded = old.filter((point) => !mayBeNeeded(point));
+    const { expired, notes } = await this.#remove(unneeded.filter((point) => !isLastCopy(point)));
+    const staying = unneeded.filter(isLastCopy).map(({ number }) => String(number));
+    if (staying.length > 0) {
+      notes.push(
+        `More stays than --keep says, because ${lastCopiesText(staying)}, of another pool or of an earlier --path. ` +
+          'Only "ostraka backup forget --last-copy" removes such a point.',
+      );
+    }
+    if (keep !== undefined && !expiresOthers && own.length < all.length) {
       notes.push(
         `The repository keeps ${plural(all.length - own.length, 'point')} of other pools. ` +
           'Only a backup with --expire-others removes those.',
@@ -190,11 +217,22 @@ export class RepositoryDestination implements Destination {
     const all = [...readable, ...unreadable.map((number) => ({ number }))];
     const find = (point: string): Expiring =>
       all.find(({ number }) => String(number) === point) ?? refuse('ENOENT', `the backup has no point "${point}"`);
-    return this.#remove(points.map(find));
+    return this.#remove(points.map(find), true);
   }
 
-  async #remove(points: readonly Expiring[]): Promise<Delivered & { readonly notes: string[] }> {
-    const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.repository.expire(points);
+  async place(): Promise<Place | undefined> {
+    const { address, options } = this;
+    if (address === undefined || !isDirectoryAddress(address)) return undefined;
+    const directory = await HeldDirectory.open(address, options.clock, options.signal);
+    const measuring = directory.call<readonly [number, number]>('measure', '', (io, disk) => io.capacity(disk));
+    const [, freeBytes] = await measuring.finally(() => directory.close());
+    return { freeBytes };
+  }
+
+  async #remove(points: readonly Expiring[], isThorough = false): Promise<Delivered & { readonly notes: string[] }> {
+    const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.repository.expire(points, {
+      isThorough,
+    });
     const notes =
       retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that should go.`];
     if (vanishedPoints > 0) {

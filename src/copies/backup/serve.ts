@@ -14,19 +14,27 @@ import type { KeptState, Outgoing, PoolOutgoing } from '../../engine/namespace/a
 import { isSamePosition, START } from '../../engine/namespace/api/tree-changes.js';
 import { SNAPSHOTS_MAX } from '../../engine/namespace/limits.js';
 import { barriersAbove } from '../../engine/history/mirrors/tree-settings.js';
-import type { PathChoice } from '../../engine/namespace/api/included-paths.js';
+import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { chosenPaths, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { BytePipe } from './transfer/byte-pipe.js';
 import { readChanges } from './transfer/pump.js';
 import { isSshAddress } from './ssh/address.js';
 import { Channel, connectionLost, unexpected } from './ssh/channel.js';
 import * as protocol from './ssh/protocol.js';
 import { StreamReader } from './stream/stream-format.js';
-import type { Schedule } from '../../pool/jobs/snapshot-schedule.js';
-import { exportDefinitions, keepDefinitions, keptDefinitions, stateAt } from './carried-definitions.js';
+import {
+  exportDefinitions,
+  keepDefinitions,
+  keptDefinitions,
+  stateAt,
+  parseDefinitions,
+} from './carried-definitions.js';
 import { Definitions } from './definitions.js';
+import { type Holding, lastCopies } from './last-copies.js';
 import type { ServeResult } from './results.js';
-import { expiredPoints, parseKeep } from './retention.js';
+import { expiredPoints, parseKeep, type Keep } from './retention.js';
 import { shown, type Site, stored, type Work } from './site.js';
+import { machineMark } from './ssh/machine-mark.js';
 import { applyStream, writeStream } from './streams.js';
 
 const PROGRESS_MS = 500;
@@ -34,6 +42,8 @@ const PROGRESS_MS = 500;
  * A source needs a few requests for each transfer. The limit bounds what one session can add to the audit log's line.
  */
 const REQUESTS_MAX = 100;
+/** A source that keeps naming new directories must not use up the snapshots. The oldest stay. */
+const LAST_COPIES_MAX = 32;
 
 export interface ServeOptions {
   /** The name of this pool. */
@@ -41,7 +51,7 @@ export interface ServeOptions {
   /** The directory to which the session is confined. */
   readonly confinedTo?: readonly string[] | undefined;
   /** It takes the place of the source's. */
-  readonly keep?: Schedule | undefined;
+  readonly keep?: Keep | undefined;
   /** A confined session accepts accounts. */
   readonly accounts: boolean;
 }
@@ -216,7 +226,7 @@ export class ServedSession {
       refuse(
         'EMLINK',
         'the pool has too many snapshots to take a state without expiring any',
-        'Accept the recovery of the source first.',
+        '"ostraka status" on the source says what holds up its expiry, such as a recovery that is not accepted.',
       );
     }
 
@@ -269,7 +279,16 @@ export class ServedSession {
       );
     }
     expired += await this.#expire(path, keep);
-    return { expired, notes, missing: await site.mirrors.knownMissing(stored(path), received.snapshot) };
+    const missing = await site.mirrors.knownMissing(stored(path), received.snapshot);
+    const freeBytes = await this.#freeBytes(path).catch(ignoreFailure);
+    return { expired, notes, missing, freeBytes, machine: await machineMark() };
+  }
+
+  /** A quota on the directory counts. */
+  async #freeBytes(path: readonly string[]): Promise<number> {
+    const directory = await rowAt(stateAt(this.site), stored(path));
+    const { blocksAvailable, blockBytes } = await this.site.pool.namespace.statfs(directory?.ino);
+    return Math.min(blocksAvailable * blockBytes, Number.MAX_SAFE_INTEGER);
   }
 
   /** The mirror of several paths must not come back in the place of their common directory, which has other files. */
@@ -314,7 +333,7 @@ export class ServedSession {
   /**
    * The periods are those in which the states have arrived. A source can forge the times of its states, but not these.
    */
-  async #expire(path: readonly string[], keep: Schedule | undefined): Promise<number> {
+  async #expire(path: readonly string[], keep: Keep | undefined): Promise<number> {
     const { site } = this;
     if (keep === undefined) return 0;
     // The states of a promoted directory are the operator's.
@@ -336,13 +355,25 @@ export class ServedSession {
       }
     }
 
+    const last = await this.#lastCopies(path, received);
     for (const kept of old) {
-      if (kept === complete) continue;
+      if (kept === complete || last.includes(kept.snapshot.name)) continue;
       const isDropped = await site.dropSnapshot(kept.snapshot);
       if (isDropped) count++;
     }
     this.#result.expired_points += count;
     return count;
+  }
+
+  /** Returns the snapshots with the newest state of each pool and directory that the mirror has received. */
+  async #lastCopies(path: readonly string[], received: readonly KeptState[]): Promise<string[]> {
+    const points: Holding[] = [];
+    for (const { snapshot } of received) {
+      const carried = parseDefinitions(await keptDefinitions(this.site, snapshot, path, false));
+      if (carried === undefined) continue;
+      points.push({ point: snapshot.name, pool: carried.pool, paths: chosenPaths(carried).map(shown) });
+    }
+    return lastCopies(points).slice(0, LAST_COPIES_MAX);
   }
 
   async #state(path: readonly string[], id: Uuid): Promise<KeptState> {

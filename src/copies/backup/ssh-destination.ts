@@ -12,7 +12,7 @@ import { startSsh } from './ssh/ssh-program.js';
 import { throttleTo } from './transfer/pump.js';
 import { parseSshAddress, type SshAddress } from './ssh/address.js';
 import type { Connection } from './ssh/channel.js';
-import type { CheckedState } from './ssh/protocol.js';
+import type { CheckedState, Published } from './ssh/protocol.js';
 import { Session } from './ssh/session.js';
 import type { PointReport } from './results.js';
 import { formatKeep } from './retention.js';
@@ -24,8 +24,10 @@ import type {
   Download,
   Destination,
   DestinationOptions,
+  Place,
   Verdict,
 } from './destination.js';
+import { machineMark } from './ssh/machine-mark.js';
 
 export function connectOverSsh(text: string, options: DestinationOptions): Destination {
   const address = parseSshAddress(text);
@@ -36,6 +38,7 @@ export class SshDestination implements Destination {
   readonly #session: Session;
   /** The other machine sends only a state that it has listed. */
   #hasListed = false;
+  #published: Published | undefined;
 
   constructor(address: SshAddress, connection: Connection, { clock, gauge, signal, limit }: DestinationOptions) {
     this.#session = new Session(address, connection, {
@@ -76,9 +79,9 @@ export class SshDestination implements Destination {
     return { base: base && ours.get(base.id), interrupted };
   }
 
-  incoming(delivery: Delivery): Promise<Incoming<Delivered>> {
+  async incoming(delivery: Delivery): Promise<Incoming<Delivered>> {
     const { transfer, accounts, definitions, isReturn, force, keep, keepsAll } = delivery;
-    return this.#session.incoming(
+    const incoming = await this.#session.incoming(
       {
         transfer,
         adopt: isReturn,
@@ -89,6 +92,17 @@ export class SshDestination implements Destination {
       },
       accounts,
     );
+    const finish: typeof incoming.finish = async (onProgress) => {
+      this.#published = await incoming.finish(onProgress);
+      return this.#published;
+    };
+    return { ...incoming, finish };
+  }
+
+  async place(): Promise<Place | undefined> {
+    if (this.#published === undefined) return undefined;
+    const { freeBytes, machine } = this.#published;
+    return { freeBytes, isThisMachine: machine === undefined ? undefined : machine === (await machineMark()) };
   }
 
   async canKeepAll(): Promise<boolean> {

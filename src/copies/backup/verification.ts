@@ -64,6 +64,17 @@ export class Verification {
     return this.#check(how, !how.latest && !how.quick, {});
   }
 
+  /** Takes back what the backup claims of points that the operator is about to remove. */
+  async withdraw(points: readonly PointReport[]): Promise<void> {
+    const { goodState, lastState, damage } = this.backup;
+    if (points.some(({ state }) => state === goodState)) {
+      await this.update({ goodState: undefined, lastGood: undefined });
+    }
+    if (points.some(({ state }) => state === lastState)) {
+      await this.update({ lastState: undefined, missing: undefined, damage: damage && { ...damage, newest: false } });
+    }
+  }
+
   /** Records that points have gone. */
   async afterExpiry(): Promise<void> {
     const findings = await this.destination.findings?.();

@@ -32,7 +32,7 @@ export const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;
   readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete'>;
-  /** Returns the ids of the snapshots that the next transfers continue from. */
+  /** Returns the ids of the snapshots that the next transfers continue from, or that a backup holds. */
   readonly bases?: () => Promise<ReadonlySet<number>>;
   /** Returns the schedule that a pool adopts if it has never had one. @throws OperatingError */
   readonly inherited?: (() => Schedule | undefined) | undefined;

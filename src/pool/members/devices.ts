@@ -5,7 +5,7 @@
 import { access, readdir, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ignoreFailure, orElse } from '../../base/errors.js';
-import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
+import { type MountEntry, mountOf, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 
 /** Encryption on LVM on RAID on partitions is four levels deep. The bound only guards against a cycle. */
@@ -95,6 +95,39 @@ export async function physicalDevices(fileSystem: string, sysfs: string): Promis
   if (major !== 0) return devicesBelow([join(sysfs, 'dev/block', `${major}:${minor}`)], 0);
   const dataset = await sourceOfDevice('zfs', device).catch(ignoreFailure);
   return dataset === undefined ? [] : [`ZFS pool ${dataset.split('/', 1).join('')}`];
+}
+
+/** Works like `physicalDevices`, for an entry of the mount table. */
+async function devicesOfMount(mount: MountEntry | undefined, sysfs: string): Promise<string[]> {
+  if (mount === undefined) return [];
+  const { type, device, source } = mount;
+  if (type === 'zfs') return [`ZFS pool ${source.split('/', 1).join('')}`];
+  if (type !== 'btrfs') return devicesBelow([join(sysfs, 'dev/block', device)], 0);
+  // The table names only one of the devices of a btrfs.
+  const named = basename(await realpath(source).catch(orElse(source)));
+  for (const folder of await entries(join(sysfs, 'fs/btrfs'))) {
+    const members = await entries(join(folder, 'devices'));
+    if (members.some((member) => basename(member) === named)) return devicesBelow(members, 0);
+  }
+  return [];
+}
+
+/** Returns a disk that is on another file system than a path, but on the same drive. No path has symbolic links. */
+export async function diskOnSameDrive(
+  mounts: readonly MountEntry[],
+  path: string,
+  disks: readonly string[],
+  sysfs = '/sys',
+): Promise<{ readonly disk: string; readonly drive: string } | undefined> {
+  const own = mountOf(mounts, path);
+  const drives = await devicesOfMount(own, sysfs);
+  for (const disk of disks) {
+    const mount = mountOf(mounts, disk);
+    const others = mount?.device === own?.device ? [] : await devicesOfMount(mount, sysfs);
+    const drive = others.find((each) => drives.includes(each));
+    if (drive !== undefined) return { disk, drive };
+  }
+  return undefined;
 }
 
 /** Follows partitions to their device, and device-mapper and md devices to the devices that they are made of. */

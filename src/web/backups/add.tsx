@@ -29,11 +29,22 @@ const INTERVALS = [
   { value: '604800', label: 'Every week' },
   { value: '', label: 'Only on request' },
 ] as const;
+const ABSENCES = [
+  { value: '', label: 'Is always there' },
+  { value: '1209600', label: 'May be away for 14 days' },
+  { value: '3456000', label: 'May be away for 40 days' },
+] as const;
 const MONTH = { hourly: 24, daily: 30, weekly: 0, monthly: 0, yearly: 0 };
-const KEEPS = { month: MONTH, year: { ...MONTH, monthly: 12 }, all: undefined };
+const KEEPS = {
+  month: MONTH,
+  year: { ...MONTH, monthly: 12 },
+  last: { ...MONTH, hourly: 0, daily: 0, last: 10 },
+  all: undefined,
+};
 const KEEP_OPTIONS = [
   { value: 'month', label: '24 hours and 30 days' },
   { value: 'year', label: '24 hours, 30 days, 12 months' },
+  { value: 'last', label: 'The last 10 points' },
   { value: 'all', label: 'Every point' },
 ] as const;
 
@@ -50,6 +61,8 @@ const NEW_BACKUP = {
   id: '',
   secret: '',
   every: '86400' as (typeof INTERVALS)[number]['value'],
+  at: '',
+  away: '' as (typeof ABSENCES)[number]['value'],
   keep: 'year' as keyof typeof KEEPS,
 };
 type Form = ReturnType<typeof useForm<typeof NEW_BACKUP>>;
@@ -66,10 +79,21 @@ function addressOf({ kind, directory, ssh, bucket, endpoint, region }: Form['for
   return `s3://${bucket.trim().replace(/^s3:\/\//i, '')}${query.length === 0 ? '' : `?${query.join('&')}`}`;
 }
 
+const hasTimeOfDay = ({ every }: Form['form']): boolean => every === '86400' || every === '604800';
+
+/** @throws Error */
+function timeOfDay(form: Form['form']): string | undefined {
+  const text = form.at.trim();
+  if (text === '' || !hasTimeOfDay(form)) return undefined;
+  if (!/^([01]?\d|2[0-3]):[0-5]\d$/.test(text)) throw new Error('The time of day must have the form 03:30.');
+  return text.padStart(5, '0');
+}
+
 function requestOf(form: Form['form']): Request {
   const { name, kind, path, id, secret } = form;
   const credentials = kind === 's3' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
-  const every = Number(form.every) || undefined;
+  const every = Number(form.every) || null;
+  const away = kind === 'directory' && form.away !== '' ? Number(form.away) : undefined;
   const keep = KEEPS[form.keep];
   const accounts = form.accounts && kind !== 'ssh';
   return {
@@ -79,6 +103,8 @@ function requestOf(form: Form['form']): Request {
     credentials,
     path,
     every,
+    at: timeOfDay(form),
+    away,
     keep,
     accounts,
     expireOthers: false,
@@ -251,6 +277,15 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
       <div class="field-grid">
         <Select label="Runs" options={INTERVALS} {...field('every')} />
         <Select label="Keeps" options={KEEP_OPTIONS} {...field('keep')} />
+        {hasTimeOfDay(form) && (
+          <TextField
+            label="Time of day"
+            placeholder="03:30"
+            hint="In the zone of the pool's machine."
+            {...field('at')}
+          />
+        )}
+        {form.kind === 'directory' && <Select label="The disk" options={ABSENCES} {...field('away')} />}
       </div>
       <TextField label="Folder to copy" required mono hint="A slash stands for the whole pool." {...field('path')} />
       {form.kind !== 'ssh' && <Checkbox label="Also copy the S3 users, keys and policies" {...field('accounts')} />}

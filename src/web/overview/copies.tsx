@@ -1,9 +1,9 @@
 /** The pool's backups, and the mirrors that it receives. A pool that has neither shows nothing. */
-import { progressText, spanText, transferText } from '../../admin/monitoring/api/copies-text.js';
+import { copiedText, progressText, runsText, transferText } from '../../admin/monitoring/api/copies-text.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { BackupReport, MirrorReport } from '../../copies/backup/backup-report.js';
 import { damageText, isAtRisk } from '../../copies/backup/damage-text.js';
-import { formatAgo, formatTime, sentence } from '../ui/format.js';
+import { formatAgo, formatBytes, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
 import { href } from '../ui/router.js';
@@ -23,9 +23,11 @@ function lookOf(backup: BackupReport): [Tone, string] {
   const { overdue, last_failure: failure, last_good: good, running, damage } = backup;
   if (damage) return [damage.newest ? 'danger' : 'warning', 'Damaged'];
   if (isAtRisk(backup)) return ['danger', 'At risk'];
+  if (backup.mass_change) return ['warning', 'Most files changed'];
   if (overdue) return ['danger', 'Overdue'];
   if (running !== null) return ['info', 'Running'];
   if (failure !== null) return ['warning', 'Failed'];
+  if (backup.is_away) return ['neutral', 'Disk is away'];
   return good === null ? ['neutral', 'Not run yet'] : ['good', 'Succeeded'];
 }
 
@@ -53,20 +55,19 @@ function BackupState({ backup }: { readonly backup: BackupReport }) {
 export const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
   {
     header: 'Backup',
-    cell: ({ name, path, target }) => (
+    cell: ({ name, target, free_space: free, ...choice }) => (
       <>
         <strong>{name}</strong>
         <p class="muted small break">
-          {path} to {target}
+          {copiedText(choice)} to {target}
         </p>
+        {free && <p class="muted small">{formatBytes(free.bytes)} free</p>}
       </>
     ),
   },
   {
     header: 'Runs',
-    cell: ({ every_seconds: every }) => (
-      <span class="nowrap">{every === null ? 'On request' : `Every ${spanText(every)}`}</span>
-    ),
+    cell: (backup) => runsText(backup).replace(/^./, (first) => first.toUpperCase()),
   },
   { header: 'Last good copy', cell: ({ last_good: good }) => <Ago seconds={good?.at ?? null} /> },
   { header: 'Last complete reading', cell: ({ verified_at: at = null }) => <Ago seconds={at} /> },

@@ -101,6 +101,15 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
       isWarning: true,
     };
   }
+  const changed = status.backups?.find((backup) => backup.mass_change !== undefined);
+  if (changed !== undefined) {
+    return {
+      headline: `The pool is healthy, but most files of backup "${changed.name}" have vanished or changed.`,
+      remedy: 'Restore what you miss, and then confirm the change on the Backups page.',
+      onDisksPage: false,
+      isWarning: true,
+    };
+  }
   const harmed = status.backups?.find((backup) => !!backup.damage || isAtRisk(backup));
   if (harmed !== undefined) {
     return {

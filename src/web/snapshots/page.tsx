@@ -32,12 +32,13 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
   return [
     {
       header: 'Snapshot',
-      cell: ({ name, scheduled, held_until: held }) => (
+      cell: ({ name, scheduled, held_until: held, base_of: backup }) => (
         <div class="row">
           <a class="break" href={browseLink(name)}>
             {name}
           </a>
           {scheduled && <Badge>Scheduled</Badge>}
+          {backup !== undefined && <Badge>Base of backup {backup}</Badge>}
           {held !== null && <Badge tone="info">Held until {formatTime(held)}</Badge>}
         </div>
       ),
@@ -47,10 +48,8 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
   ];
 }
 
-async function remove(name: string): Promise<void> {
-  const ofBackup = name.startsWith('backup-')
-    ? ' If a backup has taken it, the next run of that backup must copy everything.'
-    : '';
+async function remove(name: string, backup: string | undefined): Promise<void> {
+  const ofBackup = backup === undefined ? '' : ` The next run of the backup "${backup}" must read all files again.`;
   const message = `Files that only this snapshot has are then gone for good.${ofBackup}`;
   if (!(await confirm({ title: `Delete the snapshot "${name}"?`, message, confirmLabel: 'Delete' }))) return;
   const work = withConnection(async (request) => {
@@ -75,7 +74,7 @@ export function SnapshotsPage() {
     toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: name || undefined })).name}" was taken.`);
     reload();
   };
-  const actions = ({ name, held_until: held }: ListedSnapshot) => (
+  const actions = ({ name, held_until: held, base_of: backup }: ListedSnapshot) => (
     <>
       <Button small label={`Browse ${name}`} href={browseLink(name)}>
         Browse
@@ -88,7 +87,7 @@ export function SnapshotsPage() {
             label: 'Delete',
             icon: 'trash',
             danger: true,
-            onSelect: () => void remove(name).then(reload),
+            onSelect: () => void remove(name, backup).then(reload),
           },
         ]}
       />

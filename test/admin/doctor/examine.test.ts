@@ -40,6 +40,7 @@ const evidence = {
   scheduled: [NOW - 20 * DAY, NOW - 60],
   receivers: [receiver],
   backupKeys: new Map(),
+  elsewhere: new Set([backup.target]),
   rebuildAfterSeconds: 3600,
   rebuildObstacles: new Map([[1, []]]),
 };
@@ -63,10 +64,7 @@ t.test('only what the operator must judge is open', async (t) => {
 t.test('a place that will not last, or is this machine, covers nothing', async (t) => {
   const { target } = backup;
   t.equal(open({}, { fleeting: new Map([[target, 'is in memory']]) }), 'backup:far off-site');
-  t.equal(
-    open(withBackup({ target: 's3://b/p?endpoint=http://192.0.2.7:9000' }), { ownHosts: ['192.0.2.7'] }),
-    'off-site',
-  );
+  t.equal(open({}, { elsewhere: new Set() }), 'off-site');
   t.equal(open({ disks: [{ path: '/a', number: 1 }] }, { fleeting: new Map([['/a', 'is in memory']]) }), 'redundancy');
 });
 
@@ -122,10 +120,9 @@ t.test('backups', async (t) => {
   ]) {
     t.equal(open(withBackup(change)), 'backup:far');
   }
-  for (const target of ['/mnt/usb', 'ssh://localhost/tank/nas', 's3://b/p?endpoint=http://127.0.0.1:9000']) {
-    t.equal(open(withBackup({ target })), 'off-site', target);
-  }
-  t.equal(open(withBackup({ target: 's3://b/p?endpoint=https://s3.example.com' })), '');
+  t.equal(open(withBackup({ every_seconds: null, away_seconds: DAY })), '');
+  t.equal(open(withBackup({ mass_change: { since: 1, at: 2, files: 100, percent: 90 } })), 'mass-change:far');
+  t.equal(open({}, { keyFileFlaws: new Map([['far', 'is gone']]) }), 'key-file:far');
   t.equal(
     open({
       backups: [

@@ -135,6 +135,7 @@ t.test('* does not reach what names a path or a command, or controls access to t
     'backup-header',
     'backup-add',
     'backup-change-key',
+    'backup-confirm',
     'backup-forget',
     'backup-restore',
     'send',

@@ -108,6 +108,7 @@ export class Machine extends BackupService {
     work: Omit<DestinationOptions, 'random'>,
     use: (target: Destination) => Promise<T>,
   ) {
+    if (access.address.startsWith('/')) return super.withDestination(access, limit, work, use);
     if (access.address === STORE) {
       const options = { ...work, random: this.site.random, limit };
       const store = await must(this.world.store, 'a store').open(repositoryOptions(access, options));

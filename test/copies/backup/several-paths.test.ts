@@ -5,6 +5,8 @@ import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
 import { check, pointsOf, restored, withStore, writeNoise } from './damage-support.js';
 import { HOUR_MS, STORE } from './machines.js';
 
+const PLAIN = { noReplace: false, exchange: false };
+
 async function withTwoPaths(test: Test, address: string) {
   const { world, nas } = await withStore(test);
   await world.start('vault');
@@ -21,7 +23,7 @@ async function withTwoPaths(test: Test, address: string) {
 for (const address of [STORE, 'ssh://vault/tank/copy']) {
   t.test(`a renamed directory costs only itself, at ${address}`, async (t) => {
     const { world, nas, digests, at } = await withTwoPaths(t, address);
-    await nas.pool.namespace.rename(ROOT, 'b', ROOT, 'c', 0, root);
+    await nas.pool.namespace.rename(ROOT, 'b', ROOT, 'c', PLAIN, root);
     for (let runs = 0; runs < 2; runs++) {
       await world.pass(HOUR_MS);
       t.has(await nas.copy(), { is_full: false, absent_paths: ['/b'], incomplete: { count: 1 }, expired_points: 0 });
@@ -33,7 +35,7 @@ for (const address of [STORE, 'ssh://vault/tank/copy']) {
     const paths = (await pointsOf(nas)).map((point) => point.paths);
     if (address === STORE) t.same(paths, [['/a', '/b'], ['/a'], ['/a']]);
 
-    await nas.pool.namespace.rename(ROOT, 'c', ROOT, 'b', 0, root);
+    await nas.pool.namespace.rename(ROOT, 'c', ROOT, 'b', PLAIN, root);
     await world.pass(HOUR_MS);
     t.match(await nas.copy(), { incomplete: undefined, expired_points: 3 });
     const whole = await restored(world, {}, address);
@@ -49,7 +51,7 @@ for (const address of [STORE, 'ssh://vault/tank/copy']) {
     t.same([await digest('/a/in-a'), await digest('/b/in-b')], digests);
     await t.rejects(restored(world, {}, address, next), { message: /earlier restore of this point is complete/ });
 
-    await next.pool.namespace.rename(ROOT, 'b', ROOT, 'c', 0, root);
+    await next.pool.namespace.rename(ROOT, 'b', ROOT, 'c', PLAIN, root);
     await restored(world, {}, address, next);
     t.ok(await find('/b/in-b'), 'a repeated restore brings what is missing');
   });

@@ -69,7 +69,7 @@ t.test("an incomplete copy expires neither another pool's points nor the one bef
   await other.pool.namespace.snapshots.delete(other.snapshots[0] ?? '');
   t.same([await expired(), await expired()], [0, 0]);
   putBack();
-  t.equal(await expired(), 5);
+  t.equal(await expired(), 4, "the other pool's last copy stays");
 });
 
 t.test('the runs of one period read each pack once, and an overwritten pack at once', async (t) => {

@@ -88,7 +88,11 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
   const again = await setUp('--dry-run');
   t.match(again.stdout, /console set nas --listen \S+\n/, 'a repetition keeps the options of the console');
   t.notMatch(again.stdout, /backup add/, 'and leaves the backup alone');
-  t.match((await setUp(`--dry-run --backup ${at('other')}`)).stdout, /backup add nas daily-2 /);
+  t.match(
+    (await setUp(`--dry-run --backup ${at('other')}`)).stdout,
+    /backup add nas daily-2 .*--backup-key-file \S*smtp\.password/,
+    'a further backup does not get the replaced key',
+  );
   t.match((await setUp('--dry-run --backup ssh://far/tank --backup-key-file key')).stderr, /belongs only with/);
   await pool.ostraka(['backup', 'remove', 'nas', 'daily']);
   t.match((await setUp(`--dry-run --backup-key-file ${at('absent')}`)).stderr, /holds a backup already/);

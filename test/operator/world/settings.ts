@@ -15,7 +15,19 @@ export const ANY = {};
 /** These fields report work and usage, or follow from other settings. A field that is not listed is a setting. */
 const NO_SETTINGS = {
   alert: ['pending', 'failures', 'error', 'delivered_at', 'dropped'],
-  backup: ['last_good', 'last_failure', 'overdue', 'running', 'damage', 'risks', 'verified_at'],
+  backup: [
+    'last_good',
+    'last_failure',
+    'overdue',
+    'running',
+    'damage',
+    'risks',
+    'verified_at',
+    'is_away',
+    'mass_change',
+    'free_space',
+    'key_file',
+  ],
   bucket: ['uploads', 'public', 'acls_ignored', 'public_access_blocks'],
   class: ['survives', 'survives_now', 'disks', 'stored_bytes', 'free_bytes'],
   group: ['member_count'],

@@ -4,7 +4,7 @@
  */
 import { formatBytes, formatDuration } from '../../../base/values/readable.js';
 import type { BackupReport, MirrorReport, TransferProgress } from '../../../copies/backup/backup-report.js';
-import { damageRemedy, damageText } from '../../../copies/backup/damage-text.js';
+import { damageRemedy, damageText, massChangeText } from '../../../copies/backup/damage-text.js';
 
 /** Gives only the larger units, as in "2 h" or "1 d 3 h". */
 export function spanText(seconds: number): string {
@@ -34,14 +34,27 @@ export function progressText({
 
 /** @param now seconds since 1970 */
 export function overdueText(
-  { name, last_good: good, created_at: created, every_seconds: every }: BackupReport,
+  { name, last_good: good, created_at: created, every_seconds: every, away_seconds: away }: BackupReport,
   now: number,
 ): string {
   const age =
     good === null
       ? `it has no good copy after ${spanText(now - created)}`
       : `its last good copy is ${spanText(now - good.at)} old`;
-  return `Backup "${name}" is overdue: ${age}, and it should run every ${spanText(every ?? 0)}.`;
+  const rule =
+    away === undefined
+      ? `it should run every ${spanText(every ?? 0)}`
+      : `its disk should be back within ${spanText(away)}`;
+  return `Backup "${name}" is overdue: ${age}, and ${rule}.`;
+}
+
+/** Completes "runs", as in "every 1 d at 03:00 Europe/Zurich". */
+export function runsText(backup: BackupReport): string {
+  const { every_seconds: every, time_of_day: time, time_zone: zone = 'local time', away_seconds: away } = backup;
+  const occasions: string[] = [];
+  if (every !== null) occasions.push(`every ${spanText(every)}${time === undefined ? '' : ` at ${time} ${zone}`}`);
+  if (away !== undefined) occasions.push('when its disk returns');
+  return occasions.join(' and ') || 'on request';
 }
 
 export function damagedText(backup: BackupReport, pool: string): string | undefined {
@@ -59,9 +72,12 @@ export function riskText({ name, risks = [] }: BackupReport, isCertain: boolean)
 }
 
 export function backupWarnings(backup: BackupReport, pool: string): string[] {
-  return [damagedText(backup, pool), riskText(backup, true), riskText(backup, false)].filter(
-    (text) => text !== undefined,
-  );
+  return [
+    massChangeText(backup, pool),
+    damagedText(backup, pool),
+    riskText(backup, true),
+    riskText(backup, false),
+  ].filter((text) => text !== undefined);
 }
 
 export function transferText({ transfer }: MirrorReport): string | undefined {

@@ -6,6 +6,7 @@
 import { DAY_SECONDS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
+import { massChangeText } from '../../../copies/backup/damage-text.js';
 import { damagedText, overdueText, riskText } from '../api/copies-text.js';
 import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
@@ -175,6 +176,7 @@ const BACKUP_TROUBLES = new Map([
   ['backup-overdue', 'is no longer overdue'],
   ['backup-failed', 'has made a good copy again'],
   ['backup-damaged', 'is no longer damaged'],
+  ['backup-mass-change', 'lets its points expire again'],
   ['backup-at-risk', 'is no longer known to be at risk'],
 ]);
 const MIRROR_FAILED = 'replica-failed';
@@ -194,6 +196,7 @@ function addCopies(found: Conditions, status: StatusReport, state: EventState, n
     const warn = (kind: string, message: string | undefined, settleMs = SLOW_SETTLE_MS): unknown =>
       message && found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs });
     warn('backup-damaged', damagedText(backup, status.pool), 0);
+    warn('backup-mass-change', massChangeText(backup, status.pool), 0);
     warn('backup-at-risk', riskText(backup, true), 0);
     if (overdue) {
       warn('backup-overdue', overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));

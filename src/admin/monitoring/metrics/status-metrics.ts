@@ -173,9 +173,11 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   );
   perBackup('last_sent_bytes', 'What the last good run has sent.', (each) => each.last_good?.sent_bytes);
   perBackup('interval_seconds', 'The time between the scheduled runs of a backup.', (each) => each.every_seconds);
-  perBackup('overdue', 'Whether the last good copy is older than two intervals.', (each) => each.overdue);
+  perBackup('overdue', 'Whether the last good copy is too old.', (each) => each.overdue);
   perBackup('failed', 'Whether the last run or check of a backup has failed.', (each) => each.last_failure !== null);
   perBackup('damaged', 'Whether a backup has damage that is not repaired.', (each) => !!each.damage);
+  perBackup('mass_change', 'Whether a change of most files waits for confirmation.', (each) => !!each.mass_change);
+  perBackup('free_bytes', 'The free space of the destination after the last run.', (each) => each.free_space?.bytes);
   perBackup('at_risk', "Whether a setting of a backup's bucket will harm it.", isAtRisk);
   perBackup(
     'verified_timestamp_seconds',

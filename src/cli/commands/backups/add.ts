@@ -12,6 +12,7 @@ import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
+import { withKeyFile } from './key-file.js';
 import { BACKUP_OPTIONS } from './options.js';
 import {
   KEY_FILE,
@@ -114,7 +115,10 @@ which the pool then keeps, or from a profile in ~/.aws/credentials. With
 key elsewhere: NOTHING can be restored without it.
 
 --keep counts hourly, daily, weekly, monthly and yearly periods. It keeps the
-first point of each, and the newest.`,
+first point of each, and the newest. last=N keeps the N newest points.
+
+With --at or --away, the default of --every is 1d. Disks that take turns get a
+backup each, and with --away they may have the same address.`,
   examples: [
     'photos vault --to ssh://vault/tank/photos --every 1h',
     'photos cloud --to s3://backups/nas --backup-key-file key',
@@ -147,6 +151,9 @@ first point of each, and the newest.`,
       address,
       ...(paths && pathFields(paths)),
       every,
+      at: given.at,
+      away: given.away,
+      changeGuard: given.changeGuard,
       keep,
       limit,
       accounts,
@@ -156,7 +163,8 @@ first point of each, and the newest.`,
       verifyEvery,
       ...repository,
     } as const;
-    const added = await client.request(request).catch((thrown: unknown) => {
+    const adding = withKeyFile(session, file, (keyFile) => client.request({ ...request, keyFile }));
+    const added = await adding.catch((thrown: unknown) => {
       // A daemon of an earlier release ends a schedule that is left out, and does not take null.
       if (!isErrno(thrown, 'EPROTO') || every !== null) throw thrown;
       return client.request({ ...request, every: undefined });

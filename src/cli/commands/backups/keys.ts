@@ -6,6 +6,7 @@ import { normaliseDestination } from '../../../copies/backup/open-destination.js
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
+import { withKeyFile } from './key-file.js';
 import { KEY_FILE, ownCredentials, unlock } from './places.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
@@ -29,7 +30,9 @@ backup at another address.`,
   const { output, pool } = session;
   const { secret } = await readNewSecret(session, file, '--new-key-file', { directories: [] });
   const slotKey = await deriveSlotKey(systemRandom, secret);
-  const { recovery, old_key_opens: oldKeyOpens } = await session.send({ verb: 'backup-change-key', name, slotKey });
+  const { recovery, old_key_opens: oldKeyOpens } = await withKeyFile(session, file, (keyFile) =>
+    session.send({ verb: 'backup-change-key', name, slotKey, keyFile }),
+  );
   output.line(`The new key opens all points of backup "${name}". Replace its recovery sheet.`);
   if (oldKeyOpens) {
     output.warning(

@@ -19,6 +19,17 @@ function parseEvery(text: string, option: string): number | null {
   return seconds;
 }
 
+function parseTimeOfDay(text: string, option: string): string | null {
+  const word = text.trim().toLowerCase();
+  if (/^(never|off|none)$/.test(word)) return null;
+  const [, digits, minutes = '00', half] = /^(\d\d?)(?:[:.]([0-5]\d))?\s*(am|pm)?$/.exec(word) ?? [];
+  let hours = Number(digits);
+  const isValid = half === undefined ? hours < 24 : hours >= 1 && hours <= 12;
+  if (!isValid) invalid(option, text, 'Give a time such as 03:30 or 11pm, or off.');
+  if (half !== undefined) hours = (hours % 12) + (half === 'pm' ? 12 : 0);
+  return `${String(hours).padStart(2, '0')}:${minutes}`;
+}
+
 function parseParity(text: string, option: string): number {
   if (/^\s*(off|none)\s*$/i.test(text)) return 0;
   const percent = Number(/^\s*(\d+)\s*%?\s*$/.exec(text)?.[1]);
@@ -34,6 +45,16 @@ export const BACKUP_OPTIONS = {
     about: 'run it at this interval, such as 1h, or off; a new backup runs only on request',
     parse: parseEvery,
   },
+  '--at <TIME>': {
+    about: "run it at this time of day in the zone of the pool's machine, such as 03:30, or off",
+    parse: parseTimeOfDay,
+  },
+  '--away <DURATION>': {
+    about: 'the disk is meant to be away: run when it returns, and warn only once its copy is this old; or off',
+    parse: parseEvery,
+  },
+  '--change-guard': 'if most files vanish or change, let nothing expire until "backup confirm"; a new backup does',
+  '--no-change-guard': 'undo --change-guard',
   '--parity <PERCENT>': {
     about: 'the parity with which a repository repairs itself: 5 to 50 in steps of 5, or off; a new backup has 5',
     parse: parseParity,
@@ -44,5 +65,5 @@ export const BACKUP_OPTIONS = {
   },
   '--accounts': 'also copy the S3 users, keys and policies',
   '--no-accounts': 'undo --accounts',
-  '--expire-others': 'let --keep expire the points that other pools have written to the repository',
+  '--expire-others': 'let --keep expire the points that other pools have written, except their last copies',
 } as const;

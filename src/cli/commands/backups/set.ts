@@ -1,6 +1,5 @@
 /** `ostraka backup set`: changes single options of a backup. */
-import { copiedText } from '../../../admin/monitoring/api/copies-text.js';
-import { formatDuration } from '../../../base/values/duration.js';
+import { copiedText, runsText } from '../../../admin/monitoring/api/copies-text.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
 import { parseCounts } from '../../../copies/backup/retention.js';
 import { remoteCommand } from '../../shared/command.js';
@@ -17,7 +16,7 @@ export const set = remoteCommand('set', 'change some options of a backup, and ke
     ...BACKUP_OPTIONS,
     '--no-expire-others': 'undo --expire-others',
     '--keep <COUNTS>': {
-      ...repeated('the points to keep, such as daily=30, or all'),
+      ...repeated('the points to keep, such as last=3,daily=30, or all'),
       parse: (texts: string[]) => parseCounts(texts) ?? null,
     },
     '--limit <RATE>': {
@@ -40,7 +39,8 @@ everything.`,
   const { output, pool } = session;
   const { backup: name, to: address, path, every, keep, limit, parity, verifyEvery, accounts, expireOthers } = given;
   const credentials = given.newCredentials && newCredentials();
-  const change = { address, credentials, every, keep, limit, parity, verifyEvery, accounts, expireOthers };
+  const timing = { every, at: given.at, away: given.away, changeGuard: given.changeGuard };
+  const change = { address, credentials, ...timing, keep, limit, parity, verifyEvery, accounts, expireOthers };
   needsChange(session, { ...change, path }, '--every');
   if (address !== undefined) await refuseMountpoint(session, address);
 
@@ -52,7 +52,7 @@ everything.`,
     backup: name,
     copies: copiedText(report),
     to: report.cluster_target ?? report.target,
-    runs: report.every_seconds === null ? 'on request' : `every ${formatDuration(report.every_seconds)}`,
+    runs: runsText(report),
     keeps: report.keep ?? 'all',
     accounts: report.accounts === true ? 'yes' : 'no',
   });

@@ -334,12 +334,14 @@ function parseKept(text: string, option: string): number {
     : invalid(option, text, `Give the number of snapshots to keep, from 0 to ${SCHEDULE_COUNT_MAX}.`);
 }
 
-function rowOf({ name, created_at: created, freed_bytes: freed, scheduled, held_until: held }: ListedSnapshot): Cell[] {
+function rowOf(listed: ListedSnapshot): Cell[] {
+  const { name, created_at: created, freed_bytes: freed, scheduled, held_until: held, base_of: backup } = listed;
+  const taker = scheduled ? 'schedule' : 'command';
   return [
     name,
     formatTime(created),
     freed === null ? '?' : formatBytes(freed),
-    scheduled ? 'schedule' : 'command',
+    backup === undefined ? taker : `backup ${backup} (base)`,
     held === null ? null : formatTime(held),
   ];
 }
@@ -379,6 +381,11 @@ async function deleteSnapshot(output: Output, client: Client, name: string): Pro
     throw new OperatingError(code, `snapshot "${name}" is deleted, but its space is not free yet: ${message}`, {
       hint: 'The daemon continues the work. "ostraka status" shows whether it is done.',
     });
+  }
+  if (last.base_of !== undefined) {
+    output.warning(
+      `this was the base of backup "${last.base_of}". Its next run reads all files again, and over ssh sends them too.`,
+    );
   }
   return last;
 }

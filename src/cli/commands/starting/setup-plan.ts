@@ -2,6 +2,7 @@
  * Turns the answers of `ostraka setup` into ordinary commands. It leaves out what is done already, so a failed run can
  * be repeated.
  */
+import { realpath } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { poolStatus } from '../../../admin/client/pool-status.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
@@ -194,9 +195,31 @@ async function keyForBackup(address: string, file: string): Promise<Command[]> {
   return commands;
 }
 
+/** The key that an earlier run has written may have been replaced since, perhaps because it has leaked. */
+async function usualKeyFile({ folders, output }: Context, pool: string, present: Present['backups']): Promise<string> {
+  const usual = join(folders.config, `${pool}.backup-key`);
+  if (!(await exists(usual))) return usual;
+  const real = await realpath(usual);
+  const own = present.filter(({ name }) => name.replace(/-\d+$/, '') === BACKUP_NAME);
+  const files = own.flatMap((backup) => backup.key_file ?? []);
+  const successor = files.findLast((file) => file.is_replaced || file.path !== real);
+  if (files.length === 0) {
+    output.warning(`the backup gets the earlier key in ${usual}. If that was ever replaced, give --backup-key-file.`);
+  }
+  if (successor === undefined) return usual;
+  if (successor.is_replaced || !(await exists(successor.path))) {
+    refuse(
+      'ENOKEY',
+      `the key in ${usual} was replaced`,
+      'Give the present key, or a new file, with --backup-key-file.',
+    );
+  }
+  return successor.path;
+}
+
 /** It never changes a backup, because another retention would delete its points. */
 async function backupStep(
-  { folders }: Context,
+  context: Context,
   { name, backup, backupKeyFile }: Answers,
   present: Present['backups'],
 ): Promise<Step> {
@@ -204,7 +227,9 @@ async function backupStep(
   const address = backup === undefined ? undefined : normaliseDestination(backup);
   if (address === undefined || present.some(({ target }) => target === address)) return { title, commands: [] };
   if (isSshAddress(address)) refuseKey(backupKeyFile);
-  const key = isSshAddress(address) ? undefined : resolve(backupKeyFile ?? join(folders.config, `${name}.backup-key`));
+  const key = isSshAddress(address)
+    ? undefined
+    : resolve(backupKeyFile ?? (await usualKeyFile(context, name, present)));
   let own = BACKUP_NAME;
   for (let number = 2; present.some((each) => each.name === own); number++) own = `${BACKUP_NAME}-${number}`;
 

@@ -4,6 +4,7 @@ import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseCode } from '../../../base/values/code.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
+import type { BackupReport } from '../../../copies/backup/backup-report.js';
 import { parseCounts } from '../../../copies/backup/retention.js';
 import { DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
 import {
@@ -89,10 +90,10 @@ function settler({ output }: Context, asks: boolean): Settle {
 
 /** Returns the counts that the text names. @throws OperatingError EINVAL */
 export function parseSnapshots(text: string): Partial<Schedule> {
-  return (
-    parseCounts([text]) ??
-    refuse('EINVAL', 'a schedule cannot keep all snapshots', `Give counts such as ${DEFAULT_SNAPSHOTS}.`)
-  );
+  const hint = `Give counts such as ${DEFAULT_SNAPSHOTS}.`;
+  const counts = parseCounts([text]) ?? refuse('EINVAL', 'a schedule cannot keep all snapshots', hint);
+  if (counts.last !== undefined) refuse('EINVAL', 'only a backup has the count "last"', hint);
+  return counts;
 }
 
 function yesOrNo(text: string): boolean {
@@ -207,7 +208,7 @@ export interface Present {
   readonly snapshots: boolean;
   readonly scrub: boolean;
   readonly alerts: boolean;
-  readonly backups: readonly { readonly name: string; readonly target: string }[];
+  readonly backups: readonly Pick<BackupReport, 'name' | 'target' | 'key_file'>[];
 }
 
 /** @param inspect is called for a pool that exists. @throws OperatingError for an option that is not valid */

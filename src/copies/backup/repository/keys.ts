@@ -38,7 +38,7 @@ export async function newRepositoryKey(
  * no key
  */
 export async function unlockRepository(
-  { id, slots }: RepositoryHeader,
+  { id, slots }: Pick<RepositoryHeader, 'id' | 'slots'>,
   secret: Secret | undefined,
 ): Promise<RepositoryKey> {
   if (slots.length === 0) {

@@ -33,7 +33,7 @@ export const requestSchema = v.variant('kind', [
     adopt: flag,
     force: flag,
     keep: v.optional(words),
-    /** The source may be out of date, so nothing expires, not even by the receiver's own counts. */
+    /** The source may be out of date or lack files, so nothing expires, not even by the receiver's own counts. */
     keepsAll: v.optional(flag),
     definitions: v.optional(text),
   }),
@@ -71,7 +71,14 @@ export type Hello = Infer<typeof helloSchema>;
 export const readySchema = v.object({ position: positionSchema, takesShares: v.optional(flag) });
 /** An earlier release does not tell which files a state lacks. */
 const missing = v.optional(missingFilesSchema);
-export const publishedSchema = v.object({ expired: whole, notes: sentences, missing });
+export const publishedSchema = v.object({
+  expired: whole,
+  notes: sentences,
+  missing,
+  /** An earlier release tells neither the room for the directory nor its `machineMark`. */
+  freeBytes: v.optional(whole),
+  machine: v.optional(words),
+});
 export type Published = Infer<typeof publishedSchema>;
 /** An earlier release answers with the transfer alone. */
 export const openedSchema = v.object({

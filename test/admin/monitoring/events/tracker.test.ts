@@ -214,6 +214,14 @@ t.test('damage in a backup and a harmful setting of its bucket raise alerts with
   t.same(pool.show({ backups: [{ ...damaged, damage: null, risks: [] }], replicas: [] }), ['resolved', 'resolved']);
 });
 
+t.test('a change of most files raises an alert until it is confirmed', async (t) => {
+  const pool = new Watched();
+  const { good } = sampleCopies(pool.seconds);
+  const changed = { ...good, mass_change: { since: 0, at: 1, files: 100, percent: 90 } };
+  t.same(pool.show({ backups: [changed], replicas: [] }, 30), ['backup-mass-change']);
+  t.same(pool.show({ backups: [good], replicas: [] }), ['resolved']);
+});
+
 t.test('a SMART reading is reported when it turns bad, when it doubles, and when it is known to be good', async (t) => {
   const alerts = (field: keyof SmartReadings, values: (number | null)[]): string[] => {
     const pool = new Watched();

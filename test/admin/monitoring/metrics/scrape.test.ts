@@ -17,6 +17,7 @@ const NEED_BACKUP = [
   'ostraka_backup_failed',
   'ostraka_backup_damaged',
   'ostraka_backup_at_risk',
+  'ostraka_backup_mass_change',
 ];
 
 const s3 = await S3Pool.create(t);

@@ -1,0 +1,32 @@
+/** Finds the files and directories that no backup copies. */
+import { stateAt } from '../../copies/backup/carried-definitions.js';
+import { type Site, stored } from '../../copies/backup/site.js';
+import { pathText } from '../../engine/history/mirrors/tree-states.js';
+import { choosePaths, chosenPaths, includedNames, type PathChoice } from '../../engine/namespace/api/included-paths.js';
+import { S_IFDIR } from '../../engine/namespace/api/modes.js';
+import { decodeOrder } from '../../metadata/index/schema/dirent-row.js';
+import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
+import { orderRange } from '../../metadata/index/schema/tables.js';
+
+/** The search ends when it has found this many. */
+const FOUND_MAX = 1000;
+
+/** Returns the highest paths that are left out. It reads only the directories above those of the backups. */
+export async function uncoveredPaths(site: Site, backups: readonly PathChoice[]): Promise<string[]> {
+  if (backups.length === 0) return ['/'];
+  const outermost = choosePaths(backups.flatMap(chosenPaths));
+  const covered = chosenPaths(outermost).map(stored);
+  const found: string[] = [];
+  const visit = async (directory: number, path: readonly string[]): Promise<void> => {
+    const leading = includedNames(covered, path);
+    if (leading === undefined || found.length >= FOUND_MAX) return;
+    const rows = await stateAt(site).scan(orderRange(directory, 0, FOUND_MAX + leading.size));
+    for (const { value } of rows) {
+      const { name, ino, type } = decodeOrder(value);
+      if (leading.has(name) && type === S_IFDIR) await visit(ino, [...path, name]);
+      else found.push(pathText([...path, name]));
+    }
+  };
+  await visit(ROOT_INO, []);
+  return found.sort();
+}
