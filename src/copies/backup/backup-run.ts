@@ -18,6 +18,7 @@ import { definitionsFor, stateAt } from './carried-definitions.js';
 import { ChangeGuard, isHeldBy } from './change-guard.js';
 import { damageRemedy, damageText, massChangeText } from './damage-text.js';
 import type { Backup, Definitions } from './definitions.js';
+import { recordDepartures } from './departed-keys.js';
 import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
 import type { Delivery, Destination } from './destination.js';
@@ -284,9 +285,8 @@ export class BackupRun {
 
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
-    if (!isPresent(snapshot)) await this.#guard.compare(snapshot, base?.snapshot);
-    const mayLackFiles = absent.length > 0 || this.backup.massChange !== undefined;
-    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot) || mayLackFiles;
+    const mayLackFiles = isPresent(snapshot) || (await this.#hasLostFiles(snapshot, base?.snapshot));
+    const keepsAll = site.pool.namespace.gate.undecided || mayLackFiles || absent.length > 0;
     if (keepsAll && (await destination.canKeepAll?.()) === false) {
       this.#notes.add(
         'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
@@ -347,6 +347,17 @@ export class BackupRun {
     }
     await this.#expire(delivery);
     return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
+  }
+
+  /** Whether earlier points may have files that must not expire with them. */
+  async #hasLostFiles(snapshot: Snapshot, base: Snapshot | undefined): Promise<boolean> {
+    const haveKeysMoved = await recordDepartures(this.site, this.#verification, snapshot, base);
+    if (!haveKeysMoved) await this.#guard.compare(snapshot, base);
+    const { massChange, keysLeftSeconds, keep, lastState } = this.backup;
+    if (keysLeftSeconds !== undefined && keep !== undefined && lastState !== undefined) {
+      this.#notes.add('Keys may have moved, so nothing expires until the other partitions have made a good copy.');
+    }
+    return massChange !== undefined || keysLeftSeconds !== undefined;
   }
 
   /** Returns the directories of the backup that a snapshot or the pool lacks. @throws OperatingError if it lacks all */

@@ -123,6 +123,8 @@ const backupSchema = v.looseObject({
   census: v.optional(censusSchema),
   /** No point expires until the operator confirms it, and no snapshot with a lower id than `snapshot`. */
   massChange: v.optional(v.object({ report: massChangeSchema, snapshot: count })),
+  /** Keys may have left this partition before that time, and another partition has no later copy yet. */
+  keysLeftSeconds: v.optional(count),
   /** The last attempt has not found a disk that is meant to be away. */
   isAway: v.optional(flag),
   freeSpace: v.optional(freeSpaceSchema),

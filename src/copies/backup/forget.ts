@@ -9,8 +9,8 @@ import type { Verification } from './verification.js';
 const LAST_COPY_HINT = 'Restore what you need, and run the backup. To give those files up, add --last-copy.';
 
 function guardedPoints(all: readonly PointReport[], damaged: readonly string[], backup: Backup): string[] {
-  const { lastState, goodState, massChange } = backup;
-  const own = all.filter(({ state }) => state === lastState || state === goodState);
+  const { lastState, goodState, massChange, keysLeftSeconds = 0 } = backup;
+  const own = all.filter(({ state, at }) => state === lastState || state === goodState || at < keysLeftSeconds);
   const beforeChange = massChange === undefined ? [] : all.filter(({ at }) => at <= massChange.report.since);
   return [...own.map(({ point }) => point), ...lastCopies(all, damaged), ...lastCopies(beforeChange, damaged)];
 }

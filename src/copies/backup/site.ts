@@ -22,6 +22,8 @@ export interface SiteCluster {
   otherBuckets(): Promise<string[]>;
   /** Returns a number that changes whenever keys change their partition. */
   mapRevision(): Promise<number>;
+  /** Asks another partition to answer a request of the admin API by itself. */
+  ask(partition: number, request: { readonly verb: string }): Promise<unknown>;
 }
 
 export interface SiteOptions {

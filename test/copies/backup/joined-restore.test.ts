@@ -13,6 +13,7 @@ import { RepositoryDestination } from '../../../src/copies/backup/repository-des
 import { partAddress } from '../../../src/copies/backup/transfer/part-address.js';
 import { restoreCluster, type RestoreOptions } from '../../../src/copies/backup/restore.js';
 import type { ReceiveResult } from '../../../src/copies/backup/results.js';
+import { parseKeep } from '../../../src/copies/backup/retention.js';
 import { parseSshAddress } from '../../../src/copies/backup/ssh/address.js';
 import { SshDestination } from '../../../src/copies/backup/ssh-destination.js';
 import { toBytes } from '../../../src/engine/objects/keys.js';
@@ -69,6 +70,7 @@ class Cluster {
         partitions: () => 3,
         otherBuckets: async () => ['box'],
         mapRevision: async () => 0,
+        ask: (other: number) => must(cluster.machines[other], 'it exists').reports(),
       };
       Object.assign(machine.site, { cluster: view });
       const { objects } = machine.pool.namespace;
@@ -280,4 +282,19 @@ t.test('the joined tree is listed and extracted without a pool', async (t) => {
     t.same(await pathsIn(point, ['box', 'k1']), ['/box/k1']);
     await reader.close();
   }
+});
+
+t.test('keys that have moved keep their point until the other partitions have a copy', async (t) => {
+  const cluster = await Cluster.create(t, () => ['a', 'z']);
+  for (const [partition, machine] of cluster.machines.entries()) {
+    await machine.define({ whole: ADDRESS, keep: parseKeep('last=1') }, partAddress(ADDRESS, partition));
+  }
+  const first = must(cluster.machines[0], 'it exists');
+  await cluster.copy(layoutOf());
+  t.has(await first.copy(), { expired_points: 1 });
+  const split = layoutOf(['m', 1]);
+  await cluster.copy(split, [0, 2]);
+  t.match(await first.copy(), { expired_points: 0, notes: [/Keys may have moved/] });
+  await cluster.copy(split, [1]);
+  t.has(await first.copy(), { expired_points: 3 });
 });

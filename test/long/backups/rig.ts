@@ -154,6 +154,8 @@ export class Pair {
       this.source.name,
       COPY,
       '--replace',
+      // The tests replace most files, and expect only the base to stay.
+      '--no-change-guard',
       '--to',
       ...this.access,
       ...options,
