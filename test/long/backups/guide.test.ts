@@ -98,6 +98,10 @@ t.test(
       'again',
     ]);
     t.same(await digests(nas.at('again')), await digests(nas.at('2024')), 'a restore over ssh');
+    const overSsh = ['--from', 'ssh://vault/tank/photos', '--path'];
+    t.match(await nas.ostraka(['backup', 'find', ...overSsh, '2024/a.jpg']), { stdout: '/2024/a.jpg' });
+    await nas.ostraka(['backup', 'extract', ...overSsh, '2024', '--to', join(nas.root, 'out')]);
+    t.same(await digests(join(nas.root, 'out')), await digests(nas.at('2024')), 'an extraction over ssh');
 
     const { backups } = (await nas.json(['backup', 'list', 'photos'])) as CopiesReport;
     t.match(backups, [{ name: 'cloud', last_failure: null, overdue: false }, { name: 'vault' }]);

@@ -21,6 +21,9 @@ import { type Problem, Tally, type Totals } from './tally.js';
 import { STAGING, Target } from './target.js';
 import { addXattr, keptAttributes, TreeWriter } from './tree-writer.js';
 
+/** Only a whole point has totals. Measuring a part of it walks the tree again, which would slow a short extraction. */
+const PART_MEASURED_AFTER_MS = 20_000;
+
 export interface ExtractOptions {
   readonly choice: PointChoice;
   readonly paths: readonly Path[];
@@ -89,7 +92,7 @@ class Extraction {
 
   /** After a broken connection, another call continues. */
   async attempt(): Promise<ExtractResult> {
-    const { choice, to } = this.options;
+    const { choice, paths, to } = this.options;
     const point = await this.reader.open(this.#report === undefined ? choice : { point: this.#report.point });
     this.#report = point.report;
     const outgoing = await this.#download(point);
@@ -101,7 +104,9 @@ class Extraction {
     if (this.#isStaged) {
       await this.#readTop(outgoing);
     } else {
-      await readChanges(outgoing, { position: this.#position, copiesData: true }, this.work, (changes) =>
+      const isWhole = paths.some((path) => path.length === 0);
+      const watch = { ...this.work, measureAfterMs: isWhole ? undefined : PART_MEASURED_AFTER_MS };
+      await readChanges(outgoing, { position: this.#position, copiesData: true }, watch, (changes) =>
         this.#write(target, changes),
       );
       this.#writer?.finish();

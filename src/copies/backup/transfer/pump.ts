@@ -31,6 +31,8 @@ export interface Watch {
   readonly gauge: Gauge;
   /** Ends the transfer with its reason, which is an OperatingError. */
   readonly signal: AbortSignal;
+  /** Takes the place of MEASURE_AFTER_MS. */
+  readonly measureAfterMs?: number | undefined;
 }
 
 function amountOf(changes: readonly Change[]): Amount {
@@ -47,12 +49,12 @@ function amountOf(changes: readonly Change[]): Amount {
 export async function readChanges(
   outgoing: Outgoing,
   { position: from, copiesData, takesShares }: Pick<Incoming<unknown>, 'position' | 'copiesData' | 'takesShares'>,
-  { clock, gauge, signal }: Watch,
+  { clock, gauge, signal, measureAfterMs = MEASURE_AFTER_MS }: Watch,
   take: (changes: readonly Change[]) => Promise<void> | void,
 ): Promise<void> {
   const ended = new AbortController();
   let measuring: Promise<void> | undefined;
-  const cancel = clock.after(MEASURE_AFTER_MS, () => {
+  const cancel = clock.after(measureAfterMs, () => {
     measuring = outgoing
       .measure(ended.signal, from, takesShares)
       .then(({ count, bytes }) => gauge.expect({ count: count - from.count, bytes }), ignoreFailure);
