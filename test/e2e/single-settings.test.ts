@@ -245,3 +245,28 @@ await t.test('limits and pauses do not end in silence', async (t) => {
   t.match(await ostraka('key rotate POOL bobkey'), { warnings: [/had an expiry/] });
   t.match(await refusal('user set POOL bob --no-admin'), 'through the group "ops"');
 });
+
+await t.test('a backup excludes what was named', async (t) => {
+  for (const folder of ['work/build', 'work/cache', 'work/src']) {
+    await mkdir(pool.at(folder), { recursive: true });
+    for (const file of ['a', 'b.tmp']) await writeFile(pool.at(folder, file), folder);
+  }
+  await writeFile(pool.at('work/cache/CACHEDIR.TAG'), 'Signature: 8a477f597d28d172789f06886806bc55\n');
+  await writeFile(join(pool.root, 'patterns'), Buffer.from('\ufeff# comment\r\n\r\n*.tmp\r\n', 'utf16le'));
+  const add = 'backup add POOL work --to HERE/work --unencrypted --path work';
+  t.match(await refusal(`${add} --exclude work`), /exclude all of \/work/);
+  await ostraka(`${add} --exclude-from HERE/patterns --exclude ${pool.at('work/build')}`);
+  t.hasStrict(await ostraka(`${add} --replace`), { exclude: ['*.tmp', '/work/build'] });
+  t.match(await ostraka('backup set POOL work --exclude-caches --exclude src/a --exclude !work/build/a'), {
+    exclude: { length: 4 },
+    warnings: [/"src\/a" matches nothing/, /has no effect/],
+  });
+  await ostraka('backup run POOL work');
+  await ostraka('backup restore POOL --from work --into lean');
+  t.same(await filesIn('lean'), ['cache', 'cache/CACHEDIR.TAG', 'src', 'src/a']);
+
+  await ostraka('backup set POOL work --clear-excludes --no-exclude-caches');
+  t.has(await ostraka('backup run POOL work'), { is_full: false });
+  await ostraka('backup restore POOL --from work --into full');
+  t.same(await filesIn('full'), await filesIn('work'));
+});

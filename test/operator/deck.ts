@@ -2,6 +2,7 @@
 import { operations, type Verb } from '../../src/admin/operations.js';
 import type { Action } from './action.js';
 import { applyActions } from './actions/apply.js';
+import { backupAccidents } from './actions/backup-accidents.js';
 import { backupActions } from './actions/backups.js';
 import { bucketActions } from './actions/buckets.js';
 import { diskActions } from './actions/disks.js';
@@ -27,6 +28,7 @@ export const actions: readonly Action[] = [
   ...fileActions,
   ...snapshotActions,
   ...backupActions,
+  ...backupAccidents,
   ...streamActions,
   ...diskActions,
   ...jobActions,

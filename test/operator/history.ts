@@ -33,7 +33,7 @@ export interface History {
 }
 
 /** Actions leave their classes, backups and targets behind, and a pool takes only so many. */
-const ROUNDS_MAX = 5;
+const ROUNDS_MAX = 4;
 
 /** A closed pool costs two starts of a daemon. */
 const ROUTE_WEIGHTS: Readonly<Record<Route, number>> = { socket: 10, endpoint: 9, closed: 1, far: 1 };

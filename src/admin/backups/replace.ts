@@ -9,7 +9,14 @@ import { VERIFY_SECONDS } from '../../copies/backup/verification.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { replacementWarnings } from '../api/replacement.js';
 
-type Named = Readonly<Partial<Record<'every' | 'at' | 'away' | 'accounts' | 'path' | 'paths', unknown>>>;
+type Named = Readonly<
+  Partial<
+    Record<
+      'every' | 'at' | 'away' | 'accounts' | 'path' | 'paths' | 'exclude' | 'clearExcludes' | 'excludeCaches',
+      unknown
+    >
+  >
+>;
 
 export function droppedPaths(old: Settings, wanted: Settings): string[] {
   const paths = chosenPaths(wanted).map(shown);
@@ -27,8 +34,8 @@ export function expiryWarnings(old: Settings, { keep }: Settings): string[] {
 }
 
 /**
- * The schedule, the accounts, and more parity or verification than the default are protections. So are the paths, if
- * the repository is not encrypted.
+ * The schedule, the accounts, and more parity or verification than the default are protections. So are the paths and
+ * patterns, if the repository is not encrypted.
  */
 export function replacing(old: Backup, wanted: Settings, named: Named): { settings: Settings; warnings: string[] } {
   let settings = wanted;
@@ -75,6 +82,12 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
   } else {
     dropped.push(...paths);
   }
+  const patterns = old.exclude?.filter((pattern) => wanted.exclude?.includes(pattern) !== true) ?? [];
+  if (patterns.length > 0 && named.clearExcludes !== true) {
+    const options = patterns.map((pattern) => `--exclude ${pattern}`);
+    decide(options.join(', '), 'exclude', isUnencrypted && named.exclude === undefined);
+  }
+  if (old.excludesCaches === true && named.excludeCaches === undefined) dropped.push('--exclude-caches');
   const warnings = replacementWarnings({ kept, dropped }, 'ostraka backup set');
   return { settings, warnings: [...warnings, ...expiryWarnings(old, wanted)] };
 }

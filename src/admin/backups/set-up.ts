@@ -40,6 +40,7 @@ import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
 import { droppedPaths, expiryWarnings, replacing } from './replace.js';
+import { checkExclusions, exclusionFields, exclusionsAfter, patternWarnings } from './exclusions.js';
 import { checkTiming, timingAfter, timingFields } from './timing.js';
 
 /** Returns undefined if the place is empty, or is a directory that does not exist yet. */
@@ -98,6 +99,7 @@ async function directoriesOf(
 function checkSettings({ pool }: Host, settings: Settings): void {
   const { target, parityPercent } = settings;
   checkTiming(settings);
+  checkExclusions(settings);
   const isMirror = isSshAddress(target.address);
   if (isMirror && (target.key ?? target.credentials) !== undefined) refuse('EINVAL', 'only a repository has keys');
   if (isMirror && parityPercent) {
@@ -146,6 +148,7 @@ const setFields = {
   credentials,
   paths,
   every: about('In seconds.', v.nullish(integer(1))),
+  ...exclusionFields,
   ...timingFields,
   changeGuard,
   keep: about(
@@ -191,6 +194,7 @@ async function changed(host: Host, old: Backup, request: Parsed<typeof setFields
     ...movedTo(host, old, request),
     path: choice.path,
     included: choice.included,
+    ...exclusionsAfter(old, request),
     ...timingAfter(old, request),
     guardsChanges: request.changeGuard ?? old.guardsChanges,
     keyFile: old.keyFile,
@@ -205,6 +209,9 @@ async function changed(host: Host, old: Backup, request: Parsed<typeof setFields
 
 const AUDITED_SETTINGS = [
   'paths',
+  'exclude',
+  'clearExcludes',
+  'excludeCaches',
   'every',
   'at',
   'away',
@@ -264,6 +271,7 @@ export const setUpOperations = [
         'In seconds. With null, or without it in a new backup, it runs only on request.',
         v.nullish(integer(1)),
       ),
+      ...exclusionFields,
       ...timingFields,
       changeGuard,
       keyFile,
@@ -317,6 +325,7 @@ export const setUpOperations = [
         target: destination,
         whole,
         ...choice,
+        ...exclusionsAfter({}, request),
         ...timingAfter({}, request),
         guardsChanges: request.changeGuard,
         keyFile: request.keyFile === undefined ? undefined : { path: request.keyFile },
@@ -331,8 +340,9 @@ export const setUpOperations = [
       const { settings, warnings } =
         old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
       const ofPaths = await pathWarnings(backups.site, settings);
+      const ofPatterns = await patternWarnings(host, settings, request.exclude);
       const answer = await define(host, settings, header, replace, connection);
-      return { ...answer, warnings: [...answer.warnings, ...warnings, ...ofPaths] };
+      return { ...answer, warnings: [...answer.warnings, ...warnings, ...ofPaths, ...ofPatterns] };
     },
   }),
   operation({
@@ -358,6 +368,7 @@ export const setUpOperations = [
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
           if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.site, settings)));
+          warnings.push(...(await patternWarnings(host, settings, request.exclude)));
           warnings.push(...expiryWarnings(old, settings));
           if (settings.target === old.target) return settings;
           const examined = await examineRepository(host, settings, undefined, work);

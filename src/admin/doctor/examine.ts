@@ -50,6 +50,8 @@ export interface Evidence {
   readonly keyFileFlaws?: ReadonlyMap<string, string>;
   /** The highest paths that no backup copies, unless they cannot be read. */
   readonly uncovered?: readonly string[] | undefined;
+  /** A sentence for each backup whose exclusions no other makes up for. */
+  readonly excluded?: readonly string[];
 }
 
 /** A dismissal lasts while the point has the same `cause`. */
@@ -241,6 +243,12 @@ function addBackup(pool: string): string {
   return `backup add ${pool} NAME --to ADDRESS --backup-key-file FILE --every 1d --keep daily=30,monthly=12`;
 }
 
+function exclusions({ status: { pool }, excluded = [] }: Evidence): Verdict | undefined {
+  if (excluded.length === 0) return undefined;
+  const message = `${excluded.join(' ')} Dismiss this if you can do without those files, or if another backup has them.`;
+  return open(excluded.join(), message, `backup set ${pool} NAME --clear-excludes --no-exclude-caches`, 'backups');
+}
+
 function coverage({ status: { pool, backups }, uncovered = [] }: Evidence): Verdict | undefined {
   if (!backups) return open('unknown', 'The definitions of the backups cannot be read.', `status ${pool}`);
   if (backups.some((backup) => copiedText(backup) === '/')) return undefined;
@@ -392,6 +400,7 @@ export function examine(evidence: Evidence): Finding[] {
   for (const backup of backups) add('ransomware', `mass-change:${backup.name}`, massChange(evidence, backup));
 
   add('fire', 'backup', coverage(evidence));
+  add('fire', 'excluded', exclusions(evidence));
   for (const backup of backups) {
     add('fire', `backup:${backup.name}`, backupState(evidence, backup));
   }

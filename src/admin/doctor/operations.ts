@@ -19,7 +19,7 @@ import type { Evidence, Finding } from './examine.js';
 import { keyFileFlaw } from './key-files.js';
 import { isOnOtherMachine } from './machines.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
-import { uncoveredPaths } from './uncovered.js';
+import { excludedEverywhere, uncoveredPaths } from './uncovered.js';
 
 /**
  * Returns true if a bucket of this pool has the header of a repository at this address, whatever name leads to the
@@ -99,6 +99,7 @@ async function findings(host: Host): Promise<Finding[]> {
     backupKeys,
     boot: host.isServer || host.cluster !== undefined ? undefined : await readBootState(status.pool),
     fleeting: await fleetingPlaces(host, status, addresses),
+    excluded: excludedEverywhere(definitions),
     ...(await backupEvidence(host, definitions)),
   });
 }

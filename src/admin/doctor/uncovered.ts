@@ -1,12 +1,14 @@
 /** Finds the files and directories that no backup copies. */
 import { stateAt } from '../../copies/backup/carried-definitions.js';
-import { type Site, stored } from '../../copies/backup/site.js';
+import { type Backup, exclusionsOf } from '../../copies/backup/definitions.js';
+import { isAmong, shown, type Site, stored } from '../../copies/backup/site.js';
 import { pathText } from '../../engine/history/mirrors/tree-states.js';
 import { choosePaths, chosenPaths, includedNames, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import { S_IFDIR } from '../../engine/namespace/api/modes.js';
 import { decodeOrder } from '../../metadata/index/schema/dirent-row.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { orderRange } from '../../metadata/index/schema/tables.js';
+import { excludedText } from '../monitoring/api/copies-text.js';
 
 /** The search ends when it has found this many. */
 const FOUND_MAX = 1000;
@@ -29,4 +31,22 @@ export async function uncoveredPaths(site: Site, backups: readonly PathChoice[])
   };
   await visit(ROOT_INO, []);
   return found.sort();
+}
+
+/**
+ * Names what backups exclude, or have excluded from their last copies, unless another copies those directories whole.
+ */
+export function excludedEverywhere(backups: readonly Backup[]): string[] {
+  const leftOutBy = (backup: Backup) =>
+    exclusionsOf(backup) ?? backup.snapshots.findLast((each) => each.exclusions)?.exclusions;
+  const whole = backups
+    .filter((backup) => leftOutBy(backup) === undefined)
+    .flatMap(chosenPaths)
+    .map(shown);
+  return backups.flatMap((backup) => {
+    const exclusions = leftOutBy(backup);
+    const isCovered = chosenPaths(backup).every((path) => isAmong(shown(path), whole));
+    if (exclusions === undefined || isCovered) return [];
+    return `Backup "${backup.name}" excludes ${excludedText({ exclude: exclusions.patterns, exclude_caches: exclusions.caches })}.`;
+  });
 }

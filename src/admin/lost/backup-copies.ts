@@ -17,9 +17,8 @@ import { missingAt } from '../../engine/history/mirrors/missing-ranges.js';
 import { SavedTree } from '../../engine/history/mirrors/saved-tree.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import type { PointReport } from '../../copies/backup/results.js';
-import { type Site, stored } from '../../copies/backup/site.js';
+import { type CopiedTree, type Site, stored } from '../../copies/backup/site.js';
 import type { Destination } from '../../copies/backup/destination.js';
-import type { PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
 
@@ -52,10 +51,11 @@ export class BackupCopies {
     pool: Pool,
     site: Site,
     destination: Destination,
-    { path, included }: PathChoice,
+    backup: CopiedTree,
     unverified: boolean,
   ): Promise<BackupCopies> {
-    const kept = await site.states(path, included);
+    const { path } = backup;
+    const kept = await site.statesOf(backup);
     const states = new Map(kept.map(({ state, snapshot }) => [state.id as string, snapshot]));
     const listed = await destination.points();
     const points = listed.map((point) => ({ ...point, snapshot: states.get(point.state) }));

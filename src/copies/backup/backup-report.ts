@@ -54,6 +54,8 @@ export const backupReportSchema = v.object({
     'If it is present, only these directories are copied, and `path` is their common one.',
     v.optional(texts),
   ),
+  exclude: about('The patterns of the paths that are left out.', v.optional(texts)),
+  exclude_caches: about('The contents of directories with a CACHEDIR.TAG are left out.', v.optional(flag)),
   every_seconds: about('It is null for a backup that runs only on request.', v.nullable(count)),
   keep: about('Such as "hourly=24,daily=30". It is null if every point in time is kept.', v.nullable(text)),
   limit_bytes_per_second: v.nullable(count),

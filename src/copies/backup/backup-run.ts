@@ -2,9 +2,11 @@
  * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It
  * takes no snapshot before the destination has answered, so an absent destination costs the pool nothing but the base.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { type MissingFiles, NO_FILES } from '../../engine/namespace/api/missing-files.js';
+import type { Exclusions } from '../../engine/namespace/api/exclusions.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import { isPresent, presentFiles } from '../../engine/namespace/api/present-files.js';
 import type { KeptState, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
@@ -17,7 +19,7 @@ import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import { definitionsFor, stateAt } from './carried-definitions.js';
 import { ChangeGuard, isHeldBy } from './change-guard.js';
 import { damageRemedy, damageText, massChangeText } from './damage-text.js';
-import type { Backup, Definitions } from './definitions.js';
+import { type Backup, type Definitions, exclusionsOf } from './definitions.js';
 import { recordDepartures } from './departed-keys.js';
 import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
@@ -72,13 +74,15 @@ export class BackupRun {
     const { site, backup, destination, work } = this;
     // A directory that is gone has no states, and would lose its base below.
     await this.#absentPaths();
-    const states = await site.states(backup.path, backup.included);
+    const states = await site.statesOf(backup);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await destination.standing(states, own, work.force);
     let base = await this.#usable(standing.base);
     const canResume =
       interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
-    const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
+    // The operator may have interrupted a run in order to exclude what it was sending.
+    const current = own.filter(({ snapshot }) => isDeepStrictEqual(this.#exclusionsAt(snapshot), exclusionsOf(backup)));
+    const pending = canResume ? current.find(({ state }) => state.id === interrupted.target.id) : undefined;
     await this.#dropExcept(base?.snapshot, pending?.snapshot);
 
     const pendingBase = interrupted?.base === undefined ? undefined : base;
@@ -190,9 +194,16 @@ export class BackupRun {
       path: stored(backup.path),
       included: backup.included?.map(stored),
       skipsAbsent: true,
+      exclusions: this.#exclusionsAt(snapshot),
+      baseExclusions: base && this.#exclusionsAt(base.snapshot),
       since: base?.snapshot,
       missing: this.#missingOf(base),
     });
+  }
+
+  #exclusionsAt(snapshot: Snapshot): Exclusions | undefined {
+    if (isPresent(snapshot)) return exclusionsOf(this.backup);
+    return this.#own.find(({ id }) => id === snapshot.id)?.exclusions;
   }
 
   #isOwn(snapshot: Snapshot): boolean {
@@ -240,7 +251,7 @@ export class BackupRun {
       throw thrown;
     });
     const owned = cluster === undefined ? undefined : ownership();
-    await this.#record([...earlier, { name, id: snapshot.id, owned }]);
+    await this.#record([...earlier, { name, id: snapshot.id, owned, exclusions: exclusionsOf(this.backup) }]);
     if (cluster !== undefined) {
       const revisionAfter = await cluster.mapRevision().catch(ignoreFailure);
       // Equal marks promise that no key has moved, so two partitions that cannot read the map must not agree.
@@ -277,7 +288,7 @@ export class BackupRun {
     const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
     const outgoing = increment ?? (await this.#outgoing(snapshot));
     const { transfer } = outgoing;
-    const states = await site.states(backup.path, backup.included);
+    const states = await site.statesOf(backup);
     const kept = states.find((each) => each.snapshot.id === snapshot.id);
     if (kept === undefined && !isPresent(snapshot)) {
       refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
@@ -296,6 +307,7 @@ export class BackupRun {
     const delivery: Delivery = {
       transfer,
       paths: included && chosenPaths({ path: backup.path, included }).map(shown),
+      evidence: this.#verification.evidence,
       force: work.force,
       isReturn,
       keepsAll,
@@ -413,12 +425,12 @@ export async function dropOwnSnapshots(
   kept: readonly (Snapshot | undefined)[],
 ): Promise<Backup['snapshots']> {
   const left: Backup['snapshots'][number][] = [];
-  for (const { name, id: recordedId, owned } of own) {
+  for (const { name, id: recordedId, ...details } of own) {
     const id = recordedId ?? site.pool.namespace.snapshots.get(name)?.id;
     if (id === undefined) continue;
     const isKept = kept.some((each) => each?.id === id);
     const isDropped = !isKept && (await site.dropSnapshot({ name, id }));
-    if (!isDropped) left.push(owned === undefined ? { name, id } : { name, id, owned });
+    if (!isDropped) left.push({ name, id, ...details });
   }
   return left;
 }

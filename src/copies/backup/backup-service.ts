@@ -56,6 +56,8 @@ export type Settings = Pick<
   | 'whole'
   | 'path'
   | 'included'
+  | 'exclude'
+  | 'excludesCaches'
   | 'everySeconds'
   | 'timeOfDay'
   | 'awaySeconds'

@@ -11,7 +11,7 @@ import { S_IFREG } from '../../engine/namespace/api/modes.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { MassChange } from './backup-report.js';
 import { stateAt } from './carried-definitions.js';
-import type { Backup, Census } from './definitions.js';
+import { type Backup, type Census, exclusionsOf } from './definitions.js';
 import type { Destination } from './destination.js';
 import { type Site, stored } from './site.js';
 import type { Verification } from './verification.js';
@@ -122,7 +122,13 @@ export class ChangeGuard {
     const { site } = this;
     const { path, included } = this.record.backup;
     const top = await rowAt(stateAt(site, snapshot), stored(path)).catch(ignoreFailure);
-    return SavedTree.open(site.pool.index, site.clock, snapshot, top?.ino ?? 0, { included: included?.map(stored) });
+    const exclusions = exclusionsOf(this.record.backup);
+    // An estimate is not worth reading the tags.
+    const filter = exclusions && { exclusions, hasSignature: async () => true };
+    return SavedTree.open(site.pool.index, site.clock, snapshot, top?.ino ?? 0, {
+      included: included?.map(stored),
+      filter,
+    });
   }
 
   /** It reads only the names of the tree. */

@@ -4,6 +4,8 @@ import type { StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
+import { storedName } from '../../base/printable.js';
+import { type Exclusions, exclusionsSchema } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import {
@@ -77,6 +79,8 @@ const backupSchema = v.looseObject({
   path: texts,
   /** Only these directories below `path` are copied. */
   included: v.optional(v.array(texts)),
+  exclude: v.optional(texts),
+  excludesCaches: v.optional(flag),
   everySeconds: v.optional(integer(1)),
   timeOfDay: v.optional(timeOfDaySchema),
   /** The disk is meant to be away, and its copy may get this old. */
@@ -97,7 +101,14 @@ const backupSchema = v.looseObject({
    * The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id
    * afterwards.
    */
-  snapshots: v.array(v.object({ name: text, id: v.optional(count), owned: v.optional(ownedSchema) })),
+  snapshots: v.array(
+    v.object({
+      name: text,
+      id: v.optional(count),
+      owned: v.optional(ownedSchema),
+      exclusions: v.optional(exclusionsSchema),
+    }),
+  ),
   lastGood: v.optional(goodCopySchema),
   /** The id of the last state that was found complete. It does not expire. */
   goodState: v.optional(text),
@@ -132,6 +143,18 @@ const backupSchema = v.looseObject({
   isThisMachine: v.optional(flag),
 });
 export type Backup = Infer<typeof backupSchema>;
+
+export type Excluding = Pick<Backup, 'exclude' | 'excludesCaches'>;
+
+/** Returns what the next run leaves out. Each snapshot of a backup records what its own run has left out. */
+export function exclusionsOf({
+  path,
+  exclude = [],
+  excludesCaches = false,
+}: Excluding & Pick<Backup, 'path'>): Exclusions | undefined {
+  if (exclude.length === 0 && !excludesCaches) return undefined;
+  return { top: path.map(storedName), patterns: exclude, caches: excludesCaches };
+}
 
 const nameInKey = (key: Buffer): string => parseSettingKey(key).slice(BACKUP_PREFIX.length);
 

@@ -6,7 +6,7 @@ import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
 import type { FileRange, MissingFile, MissingFiles } from '../../engine/namespace/api/missing-files.js';
 import type { Incoming, KeptState, Outgoing, ReadRange } from '../../engine/namespace/api/mirrors.js';
 import type { Barriers } from '../../engine/namespace/api/restore-plan.js';
-import type { Checked, CheckOptions, Findings } from './repository/api.js';
+import type { Checked, CheckOptions, Evidence, Findings } from './repository/api.js';
 import type { BackupReport } from './backup-report.js';
 import type { Backup } from './definitions.js';
 import type { PointReport } from './results.js';
@@ -24,6 +24,7 @@ export interface Delivery {
   readonly transfer: Transfer;
   /** The directories that the tree holds, if the backup has several. */
   readonly paths?: string[] | undefined;
+  readonly evidence?: Evidence | undefined;
   readonly accounts: Buffer | undefined;
   /** What the pool defines outside the tree's rows, such as quotas and classes. */
   readonly definitions?: Buffer | undefined;

@@ -20,6 +20,8 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     ...(backup.whole !== undefined && { cluster_target: backup.whole }),
     path: `/${backup.path.join('/')}`,
     ...(backup.included !== undefined && { paths: chosenPaths(backup).map((path) => `/${path.join('/')}`) }),
+    ...(backup.exclude && { exclude: backup.exclude }),
+    ...(backup.excludesCaches === true && { exclude_caches: true }),
     every_seconds: everySeconds,
     keep: keep === undefined ? null : formatKeep(keep),
     limit_bytes_per_second: backup.limit ?? null,

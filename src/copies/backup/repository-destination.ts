@@ -88,8 +88,13 @@ export class RepositoryDestination implements Destination {
     return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
   }
 
-  async incoming({ transfer, accounts, definitions, paths }: Delivery): Promise<Incoming<Delivered>> {
-    const incoming = await this.repository.incoming(transfer, { accounts, definitions, paths });
+  async incoming({ transfer, accounts, definitions, paths, evidence }: Delivery): Promise<Incoming<Delivered>> {
+    const { gauge } = this.options;
+    const onScan = (done: number, total: number): void => {
+      if (gauge.report().step !== 'checking') gauge.begin('checking');
+      gauge.mirror({ done_bytes: done, total_bytes: total, fraction: done / total });
+    };
+    const incoming = await this.repository.incoming(transfer, { accounts, definitions, paths, evidence, onScan });
     return {
       position: incoming.position,
       copiesData: incoming.copiesData,

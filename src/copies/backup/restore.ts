@@ -84,7 +84,7 @@ export async function restoreCluster(
   return { ...result, notes: [...result.notes, ...notes] };
 }
 
-async function isOccupied(site: Site, path: readonly string[]): Promise<boolean> {
+export async function isOccupied(site: Site, path: readonly string[]): Promise<boolean> {
   const row = await rowAt(stateAt(site), stored(path));
   return row !== undefined && (row.size > 0 || !isDirectory(row.mode));
 }

@@ -33,7 +33,8 @@ import { Definitions } from './definitions.js';
 import { type Holding, lastCopies } from './last-copies.js';
 import type { ServeResult } from './results.js';
 import { expiredPoints, parseKeep, type Keep } from './retention.js';
-import { shown, type Site, stored, type Work } from './site.js';
+import { isOccupied } from './restore.js';
+import { isAmong, shown, type Site, stored, type Work } from './site.js';
 import { machineMark } from './ssh/machine-mark.js';
 import { applyStream, writeStream } from './streams.js';
 
@@ -291,14 +292,23 @@ export class ServedSession {
     return Math.min(blocksAvailable * blockBytes, Number.MAX_SAFE_INTEGER);
   }
 
-  /** The mirror of several paths must not come back in the place of their common directory, which has other files. */
+  /** A mirror with only some files of a directory must not come back in its place. */
   async #refusePartialReturn(path: readonly string[]): Promise<void> {
     const { pool, mirrors } = this.site;
     const mirror = await mirrors.at(stored(path));
     if (mirror !== undefined) return;
     const backups = await new Definitions(pool.index, pool.secrets).readable();
-    for (const { name, target, path: top, included } of backups) {
-      if (included === undefined || !isSshAddress(target.address) || shown(top) !== shown(path)) continue;
+    for (const { name, target, path: top, included, snapshots } of backups) {
+      if (!isSshAddress(target.address)) continue;
+      const hasExcluded = snapshots.some(({ exclusions }) => exclusions !== undefined);
+      if (hasExcluded && isAmong(shown(path), [shown(top)]) && (await isOccupied(this.site, path))) {
+        refuse(
+          'ENOTEMPTY',
+          `the backup "${name}" excludes some files from its mirror, and this copy would remove them from ${shown(path)}`,
+          'Copy into a new directory. To replace everything, remove that backup first.',
+        );
+      }
+      if (included === undefined || shown(top) !== shown(path)) continue;
       refuse(
         'ENOTEMPTY',
         `the backup "${name}" mirrors only a part of ${shown(path)}, and this copy would remove the rest`,

@@ -6,7 +6,8 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { storedName } from '../../base/printable.js';
-import { type Included, includedState } from '../../engine/namespace/api/included-paths.js';
+import type { Exclusions } from '../../engine/namespace/api/exclusions.js';
+import { includedState, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import type { KeptState, MirrorStore } from '../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { Pool } from '../../pool/pool.js';
@@ -36,6 +37,10 @@ export interface SiteOptions {
   readonly log: Log;
   /** Whether the S3 server blocks public access to all buckets. */
   readonly blocksPublicAccess?: (() => boolean) | undefined;
+}
+
+export interface CopiedTree extends PathChoice {
+  readonly snapshots: readonly { readonly id?: number | undefined; readonly exclusions?: Exclusions | undefined }[];
 }
 
 /** One piece of work. Its signal aborts, with an OperatingError, when its command ends or the daemon stops. */
@@ -79,11 +84,18 @@ export class Site implements SiteOptions {
     return this.pool.namespace.mirrors;
   }
 
-  async states(path: readonly string[], included?: Included): Promise<KeptState[]> {
-    const states = await this.mirrors.states(this.id, stored(path));
-    if (included === undefined) return states;
-    const names = included.map(stored);
-    return states.map(({ snapshot, state }) => ({ snapshot, state: includedState(state, names), isReceived: false }));
+  states(path: readonly string[]): Promise<KeptState[]> {
+    return this.mirrors.states(this.id, stored(path));
+  }
+
+  /** Works like `states`, for what a backup copies of its directory. */
+  async statesOf({ path, included, snapshots }: CopiedTree): Promise<KeptState[]> {
+    const states = await this.states(path);
+    return states.map((kept) => {
+      const exclusions = snapshots.find(({ id }) => id === kept.snapshot.id)?.exclusions;
+      const state = includedState(kept.state, included?.map(stored), exclusions);
+      return state === kept.state ? kept : { ...kept, state, isReceived: false };
+    });
   }
 
   async exportAccounts(): Promise<Buffer> {

@@ -6,7 +6,7 @@ import type { ReadRange } from '../../engine/namespace/api/mirrors.js';
 import type { Backup } from './definitions.js';
 import type { PointReport } from './results.js';
 import { isAmong, shown, type Site } from './site.js';
-import type { CheckRequest, DamagedPoint, Destination, Verdict } from './destination.js';
+import type { CheckRequest, DamagedPoint, Delivery, Destination, Verdict } from './destination.js';
 
 /** The default period in which the runs read all of a backup back. */
 export const VERIFY_SECONDS = 30 * 86_400;
@@ -39,6 +39,17 @@ export class Verification {
   async update(fields: Partial<Omit<Backup, 'target'>>): Promise<void> {
     this.backup = { ...this.backup, ...fields };
     await this.save(fields);
+  }
+
+  /** An operator who has turned the reading off has accepted that old packs go unread. */
+  get evidence(): Delivery['evidence'] {
+    const { findings, suspects = [], verifiedSeconds, verifySeconds } = this.backup;
+    const readsBack = verifySeconds !== 0;
+    if (findings === undefined && readsBack) return undefined;
+    return {
+      suspects: suspects.concat(findings?.suspects ?? []),
+      coversOthers: verifiedSeconds !== undefined || !readsBack,
+    };
   }
 
   /** Checks a new copy, and reads back the share of the backup that is due. Returns the number of repaired objects. */

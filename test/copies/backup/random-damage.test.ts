@@ -1,6 +1,7 @@
 /**
  * Damages, truncates and deletes random objects of a store, between runs and during them. A point that is reported good
- * restores exactly, and the restore of any other names exactly the files that it lacks (I15, I16).
+ * restores exactly, and the restore of any other names exactly the files that it lacks (I15, I16). Between the runs,
+ * bases are lost, pools are replaced, the disk is swapped for an older copy of itself, and the exclusions change.
  */
 import assert from 'node:assert/strict';
 import t from 'tap';
@@ -8,12 +9,12 @@ import { must } from '../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../src/base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../../src/base/errors.js';
 import { parseKeep } from '../../../src/copies/backup/retention.js';
-import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
+import { contentOf, ROOT, root, type Test, writeFile } from '../../engine/namespace/fixture.js';
 import { inoAt } from '../../engine/history/mirrors/support.js';
 import { MemoryBucket } from './repository/memory-bucket.js';
 import { bySoak, byTier } from '../../support/tier.js';
 import { check, restored, unreadably, withStore, writeNoise } from './damage-support.js';
-import { HOUR_MS, type Machine, type World } from './machines.js';
+import { HOUR_MS, type Machine, STORE, type World } from './machines.js';
 
 /** The digests of the files by their paths. */
 type Model = Map<string, string>;
@@ -62,6 +63,18 @@ async function change(nas: Machine, model: Model, random: Random, round: number)
   }
 }
 
+/** Gives a new pool the same files, under other inode numbers. */
+async function copyOf({ pool: old }: Machine, machine: Machine, model: Model): Promise<Machine> {
+  const { namespace } = machine.pool;
+  for (const folder of FOLDERS) await namespace.mkdir(ROOT, folder, 0o755, root);
+  for (const path of [...model.keys()].reverse()) {
+    const [, folder = '', name = ''] = path.split('/');
+    const content = await contentOf(old.namespace, await inoAt(old.namespace, [folder, name]));
+    await writeFile(namespace, await inoAt(namespace, [folder]), name, content);
+  }
+  return machine;
+}
+
 /** Returns the paths that the restore names, or undefined if it refuses the point. */
 async function restoreAndCompare(world: World, point: number, model: Model): Promise<readonly string[] | undefined> {
   const copy = await restored(world, { point: String(point) }).catch(
@@ -78,6 +91,8 @@ async function restoreAndCompare(world: World, point: number, model: Model): Pro
       assert.equal(copy.named.includes(path), found === undefined, `${path} is named if it is not whole`);
     }
   }
+  const hasFolderB = [...model.keys()].some((path) => path.startsWith('/b/'));
+  assert.ok(hasFolderB || (await copy.find('/b')) === 0, 'an excluded folder is absent');
   await copy.machine.write('writable');
   seen[copy.named.length === 0 ? 'exact' : 'incomplete']++;
   return copy.named;
@@ -93,12 +108,15 @@ async function history(test: Test, seed: number): Promise<void> {
     parityPercent: seed % 4 === 1 ? 0 : 5,
     keep: parseKeep('hourly=3'),
   };
-  const { world, nas, bucket } = await withStore(
-    test,
-    settings,
-    new MemoryBucket({ isVersioned: seed % 2 === 0, hasLock: false }),
-  );
+  const {
+    world,
+    bucket,
+    nas: firstPool,
+  } = await withStore(test, settings, new MemoryBucket({ isVersioned: seed % 2 === 0, hasLock: false }));
   bucket.pageKeys = 30;
+  let nas = firstPool;
+  let exclude: string[] = [];
+  let otherDisk = bucket.copy();
   const model = new Map() as Model;
   const models = new Map<number, Model>();
   for (const folder of FOLDERS) await nas.pool.namespace.mkdir(ROOT, folder, 0o755, root);
@@ -124,9 +142,31 @@ async function history(test: Test, seed: number): Promise<void> {
   };
   const run = async () => {
     await world.pass(HOUR_MS);
-    models.set(world.clock.now().seconds + 1, new Map(model));
+    models.set(
+      world.clock.now().seconds + 1,
+      new Map([...model].filter(([path]) => !exclude.includes(path.slice(0, 2)))),
+    );
     return nas.copy();
   };
+  const accidents = [
+    async function loseBase() {
+      for (const name of nas.snapshots) await nas.pool.namespace.snapshots.delete(name);
+    },
+    async function replacePool(round: number) {
+      nas = await copyOf(nas, await world.start(`nas ${round}`), model);
+      await nas.define({ ...settings, exclude }, STORE);
+    },
+    async function swapDisks() {
+      const removed = bucket.copy();
+      bucket.objects.clear();
+      for (const [key, versions] of otherDisk.objects) bucket.objects.set(key, versions);
+      otherDisk = removed;
+    },
+    async function changeExclusions() {
+      exclude = exclude.length > 0 ? [] : ['/b'];
+      await nas.define({ ...settings, exclude }, STORE);
+    },
+  ];
   for (let round = 0; round < byTier(3, 6); round++) {
     await change(nas, model, random, round);
     const losesFile = random.below(4) === 0;
@@ -155,11 +195,15 @@ async function history(test: Test, seed: number): Promise<void> {
     }
     await compare(!(result instanceof OperatingError) && !mayBeStale);
     putBack();
+    if (round === 0) otherDisk = bucket.copy();
     for (let count = 1 + random.below(3); count > 0; count--) harm(bucket, random, readsBack);
     await compare(random.below(2) === 0 && (await check(nas).catch(ignoreFailure)) !== undefined);
+    // Some rounds have none.
+    await accidents[(seed + 2 * round) % (accidents.length + 1)]?.(round);
+    await accidents[random.below(3 * accidents.length)]?.(round + 100);
   }
   assert.equal((await run()).incomplete, undefined, 'one run makes a good copy again');
-  await nas.perform(undefined, (work) => nas.forget('b', 'damaged', work));
+  await nas.perform(undefined, (work) => nas.forget('b', 'damaged', work, true));
   assert.deepEqual([(await check(nas)).problems, (await nas.report()).damage], [[], null]);
   await compare(true);
 }

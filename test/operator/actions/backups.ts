@@ -20,14 +20,14 @@ interface Backup {
   readonly secret: string | null;
 }
 
-const drawBackup = (world: World, secret: string | null): Backup => ({
+export const drawBackup = (world: World, secret: string | null): Backup => ({
   name: world.fresh('backup'),
   address: world.scratch('usb'),
   secret,
 });
 
 /** Defines a backup, and runs it once. Most have no key, because deriving one is slow on purpose. */
-async function newBackup(world: World, secret: string | null = null, path = '/docs'): Promise<Backup> {
+export async function newBackup(world: World, secret: string | null = null, path = '/docs'): Promise<Backup> {
   const backup = drawBackup(world, secret);
   await world.call('backup-add', { ...backup, path, limit: 1e9, verifyEvery: 86_400 });
   await world.call('backup-run', { name: backup.name });
@@ -35,10 +35,10 @@ async function newBackup(world: World, secret: string | null = null, path = '/do
 }
 
 /** One backup lives through the whole history, and collects points and damage. */
-const lastingBackup = (world: World): Promise<Backup> => newBackup(world);
+export const lastingBackup = (world: World): Promise<Backup> => newBackup(world);
 
 /** Changes the documents, and copies them. */
-async function addPoint(world: World, dice: Dice, { name }: Backup) {
+export async function addPoint(world: World, dice: Dice, { name }: Backup) {
   await world.documents.edit(dice);
   await world.call('backup-run', { name });
   const { items } = await world.call('backup-points', { name });
@@ -55,14 +55,19 @@ async function restore(world: World, { address, secret }: Backup, point?: string
   return world.pool.at(into);
 }
 
-async function claimRestores(world: World, backup: Backup, state: State, point?: string): Promise<void> {
+export async function claimRestores(world: World, backup: Backup, state: State, point?: string): Promise<void> {
   const copy = await restore(world, backup, point);
   await claimTree(copy, state);
   await rm(copy, { recursive: true });
 }
 
 /** Parity repairs a few rotten bytes. A run must notice a pack that is gone, and a check one that is ruined. */
-async function damage(world: World, dice: Dice, { address }: Backup, kind: 'rot' | 'ruin' | 'delete'): Promise<void> {
+export async function damage(
+  world: World,
+  dice: Dice,
+  { address }: Backup,
+  kind: 'rot' | 'ruin' | 'delete',
+): Promise<void> {
   const paths = await filesBelow(join(address, 'packs'));
   const packs = await Promise.all(paths.map(async (path) => ({ path, size: (await stat(path)).size })));
   // The names are random, and the seed decides only the sizes.

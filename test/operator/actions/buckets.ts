@@ -63,6 +63,23 @@ export const bucketActions: readonly Action[] = [
     },
   },
   {
+    name: 'bucket set --gid',
+    operations: ['bucket-set'],
+    async plan(world, dice) {
+      const bucket = await newBucket(world, dice);
+      await world.call('bucket-set', { name: bucket, uid: 2001, gid: 2002 });
+      return {
+        command: words`bucket set tank ${bucket} --gid 2003`,
+        sets: { [`bucket/${bucket}/gid`]: 2003 },
+        async check() {
+          await world.put(`${bucket}/owned`, 'mine');
+          const { uid, gid } = await stat(world.pool.at(bucket, 'owned'));
+          claim('the owner of a new file', [uid, gid], [2001, 2003]);
+        },
+      };
+    },
+  },
+  {
     name: 'bucket set --retention',
     operations: ['bucket-set'],
     async plan(world, dice) {

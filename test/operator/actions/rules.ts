@@ -70,6 +70,19 @@ export const ruleActions: readonly Action[] = [
     },
   },
   {
+    name: 'lifecycle set with a further prefix first',
+    operations: ['lifecycle-set'],
+    async plan(world, dice) {
+      const bucket = await bucketWithRule(world, dice);
+      return {
+        command: words`lifecycle set tank ${bucket} tmp --prefix logs/ --prefix tmp/ --expire ${PAST}`,
+        sets: { [`lifecycle/${bucket}/tmp-logs/`]: { Status: 'Enabled' } },
+        hasSeveralSteps: true,
+        check: () => claimExpiry(world, bucket, ['tmp', 'logs']),
+      };
+    },
+  },
+  {
     name: 'lifecycle remove',
     operations: ['lifecycle-set'],
     async plan(world, dice) {

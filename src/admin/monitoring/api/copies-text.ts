@@ -88,3 +88,12 @@ export function transferText({ transfer }: MirrorReport): string | undefined {
 
 /** Returns the directories that a backup copies. It is "/" only for the whole pool. */
 export const copiedText = ({ path, paths }: Pick<BackupReport, 'path' | 'paths'>): string => paths?.join(', ') ?? path;
+
+export function excludedText({
+  exclude = [],
+  exclude_caches: caches,
+}: Pick<BackupReport, 'exclude' | 'exclude_caches'>): string | undefined {
+  const parts = exclude.map((pattern) => `"${pattern}"`);
+  if (caches === true) parts.push('tagged caches');
+  return parts.join(', ') || undefined;
+}

@@ -1,5 +1,5 @@
 /** `ostraka backup add`: defines a backup, and creates its repository. */
-import { copiedText } from '../../../admin/monitoring/api/copies-text.js';
+import { copiedText, excludedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
@@ -13,6 +13,7 @@ import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.j
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { withKeyFile } from './key-file.js';
+import { exclusionFields } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
 import {
   KEY_FILE,
@@ -140,6 +141,7 @@ backup each, and with --away they may have the same address.`,
     );
   }
   await refuseMountpoint(session, address);
+  const exclusions = await exclusionFields(session, given);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
     const paths = given.path && (await existingPaths(session, client, given.path));
     const repository = isSshAddress(address)
@@ -150,6 +152,7 @@ backup each, and with --away they may have the same address.`,
       name,
       address,
       ...(paths && pathFields(paths)),
+      ...exclusions,
       every,
       at: given.at,
       away: given.away,
@@ -179,6 +182,8 @@ backup each, and with --away they may have the same address.`,
       `Backup "${name}" copies all partitions of cluster "${pool}", also later ones, to ${report.cluster_target}.`,
     );
   }
+  const excluded = excludedText(report);
+  if (excluded !== undefined) output.line(`It excludes ${excluded}.`);
   if (report.every_seconds === null || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
   if (report.every_seconds !== null) {
     output.line(

@@ -1,7 +1,7 @@
 /** `ostraka backup list`: shows the backups and mirrors of a pool, or the points in time at a destination. */
 import { allItems } from '../../../admin/paging.js';
 import { formatDuration } from '../../../base/values/readable.js';
-import { backupWarnings, copiedText } from '../../../admin/monitoring/api/copies-text.js';
+import { backupWarnings, copiedText, excludedText } from '../../../admin/monitoring/api/copies-text.js';
 import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/backup/backup-report.js';
 import { shortId } from '../../../copies/backup/choose-point.js';
 import { isAtRisk } from '../../../copies/backup/damage-text.js';
@@ -61,7 +61,11 @@ function printCopies({ output, pool }: Session, { backups, replicas }: CopiesRep
   for (const { name, last_failure: failure } of backups) {
     if (failure !== null) output.line(`Backup "${name}" failed ${formatSince(failure.at)}: ${failure.message}`);
   }
-  for (const backup of backups) output.lines(backupWarnings(backup, pool));
+  for (const backup of backups) {
+    const excluded = excludedText(backup);
+    if (excluded !== undefined) output.line(`Backup "${backup.name}" excludes ${excluded}.`);
+    output.lines(backupWarnings(backup, pool));
+  }
   if (replicas.length === 0) return;
   output.line();
   output.table(['MIRROR', 'SOURCE', 'STATE OF', 'RECEIVED', 'TRANSFER'], replicas.map(mirrorRow));

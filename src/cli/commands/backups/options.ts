@@ -1,5 +1,6 @@
 /** The options that `backup add` and `backup set` share. */
 import { invalid, parseSeconds, repeated } from '../../shared/parameters.js';
+import { EXCLUSIONS } from './exclusions.js';
 
 const INTERVALS: Readonly<Record<string, string>> = {
   hour: '1h',
@@ -41,6 +42,7 @@ const parseVerifyEvery = (text: string, option: string): number =>
 
 export const BACKUP_OPTIONS = {
   '--path <DIR>': { ...repeated('copy only this directory, and not the entire pool'), inPool: true },
+  ...EXCLUSIONS,
   '--every <DURATION>': {
     about: 'run it at this interval, such as 1h, or off; a new backup runs only on request',
     parse: parseEvery,

@@ -1,10 +1,11 @@
 /** `ostraka backup set`: changes single options of a backup. */
-import { copiedText, runsText } from '../../../admin/monitoring/api/copies-text.js';
+import { copiedText, excludedText, runsText } from '../../../admin/monitoring/api/copies-text.js';
 import { normaliseDestination } from '../../../copies/backup/open-destination.js';
 import { parseCounts } from '../../../copies/backup/retention.js';
 import { remoteCommand } from '../../shared/command.js';
 import { onlyOne, repeated } from '../../shared/parameters.js';
 import { needsChange } from '../../shared/single-changes.js';
+import { exclusionFields } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
 import { existingPaths, NEW_CREDENTIALS, newCredentials, parseLimit, refuseMountpoint } from './places.js';
 
@@ -32,15 +33,27 @@ destination. A run that is in progress ends, and the next one continues it.
 
 A period that --keep does not name keeps its count, and 0 ends one. A backup
 that has kept all points has no counts yet, so name every period that you need.
-The values of --path replace the earlier ones, and the next run then copies
-everything.`,
+The values of --path replace the earlier ones, and the next run then reads all
+files. Those of --exclude are added to the earlier ones.`,
   examples: ['photos usb --every 6h', 'photos usb --keep daily=30,yearly=5', 'photos usb --path taxes --path 2031'],
 }).action(async (session, given) => {
   const { output, pool } = session;
   const { backup: name, to: address, path, every, keep, limit, parity, verifyEvery, accounts, expireOthers } = given;
   const credentials = given.newCredentials && newCredentials();
   const timing = { every, at: given.at, away: given.away, changeGuard: given.changeGuard };
-  const change = { address, credentials, ...timing, keep, limit, parity, verifyEvery, accounts, expireOthers };
+  const exclusions = await exclusionFields(session, given);
+  const change = {
+    ...exclusions,
+    address,
+    credentials,
+    ...timing,
+    keep,
+    limit,
+    parity,
+    verifyEvery,
+    accounts,
+    expireOthers,
+  };
   needsChange(session, { ...change, path }, '--every');
   if (address !== undefined) await refuseMountpoint(session, address);
 
@@ -51,6 +64,7 @@ everything.`,
   output.fields({
     backup: name,
     copies: copiedText(report),
+    excludes: excludedText(report) ?? 'nothing',
     to: report.cluster_target ?? report.target,
     runs: runsText(report),
     keeps: report.keep ?? 'all',

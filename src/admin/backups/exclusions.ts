@@ -1,0 +1,78 @@
+/** The settings that say what a backup leaves out. */
+import * as v from 'valibot';
+import { about, flag, texts } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
+import type { Settings } from '../../copies/backup/backup-service.js';
+import { type Excluding, exclusionsOf } from '../../copies/backup/definitions.js';
+import { isAmong, shown, stored } from '../../copies/backup/site.js';
+import { checkPatterns, isAnchored, PathMatcher } from '../../engine/namespace/api/exclusions.js';
+import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
+import type { Host } from '../api/host.js';
+import type { Parsed } from '../api/operation.js';
+import { lookUp } from '../api/paths.js';
+
+export const exclusionFields = {
+  exclude: about(
+    'Lines of a .gitignore file at the root of the pool. They follow the earlier ones.',
+    v.optional(texts),
+  ),
+  clearExcludes: about('Removes the earlier patterns.', v.optional(flag)),
+  excludeCaches: about('Leaves out the contents of directories with a CACHEDIR.TAG.', v.optional(flag)),
+};
+
+export function exclusionsAfter(old: Excluding, request: Parsed<typeof exclusionFields>): Excluding {
+  const { exclude: added = [], clearExcludes, excludeCaches = old.excludesCaches } = request;
+  checkPatterns(added);
+  const earlier = clearExcludes === true ? [] : (old.exclude ?? []);
+  const patterns = [...earlier.filter((pattern) => !added.includes(pattern)), ...added];
+  return { exclude: patterns.length > 0 ? patterns : undefined, excludesCaches: excludeCaches || undefined };
+}
+
+/** @throws OperatingError EINVAL, E2BIG */
+export function checkExclusions(settings: Settings): void {
+  const exclusions = exclusionsOf(settings);
+  if (exclusions === undefined) return;
+  if (settings.whole !== undefined) {
+    refuse(
+      'EINVAL',
+      'the backup of a whole cluster copies all files',
+      'Exclude nothing, or name one partition, such as NAME.0.',
+    );
+  }
+  checkPatterns(exclusions.patterns);
+  const matcher = new PathMatcher(exclusions.patterns);
+  const hidden = chosenPaths(settings).find((path) => matcher.excludes(stored(path), true));
+  if (hidden !== undefined) {
+    refuse(
+      'EINVAL',
+      `the patterns exclude all of ${shown(hidden)}`,
+      'Change them, or give the other directories to --path.',
+    );
+  }
+}
+
+/** Names the new patterns that probably do not mean what they say. */
+export async function patternWarnings(
+  { pool }: Host,
+  settings: Settings,
+  added: readonly string[] = [],
+): Promise<string[]> {
+  const copied = chosenPaths(settings).map((path) => shown(path).normalize());
+  const matcher = new PathMatcher(settings.exclude ?? []);
+  const warnings: string[] = [];
+  for (const pattern of added.filter(isAnchored)) {
+    const names = pattern.normalize().replace(/^!/, '').split('/').filter(Boolean);
+    const firstWild = names.findIndex((name) => /[*?[\\]/.test(name));
+    const start = shown(firstWild < 0 ? names : names.slice(0, firstWild));
+    const above = names.slice(0, firstWild < 0 ? names.length - 1 : firstWild);
+    const isCopied = isAmong(start, copied) || copied.some((path) => isAmong(path, [start]));
+    const found = isCopied && (await lookUp(pool, start).catch(ignoreCodes('ENOENT', 'ENOTDIR', 'ENAMETOOLONG')));
+    if (!found) {
+      warnings.push(`"${pattern}" matches nothing now. A pattern with a slash begins at the root of the pool.`);
+    } else if (pattern.startsWith('!') && matcher.excludes(stored(above), true)) {
+      warnings.push(`"${pattern}" has no effect, because a directory above it is excluded. Exclude DIR/* instead.`);
+    }
+  }
+  return warnings;
+}
