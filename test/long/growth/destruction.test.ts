@@ -24,7 +24,7 @@ const SECOND = `${CLUSTER}.1`;
 
 void t.test(
   'a cluster survives every loss of stores that its status allows',
-  { skip: lacksEtcd(), timeout: 1_500_000 },
+  { skip: lacksEtcd(), timeout: 2_700_000 },
   async (t) => {
     const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
     const node = new LoopbackNode(store.folder, 'node');

@@ -1,5 +1,5 @@
 /** Buckets with their versions and uploads, and migration. The checks are requests to S3. */
-import { readFile } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
 import { RUNNING, type Action } from '../action.js';
 import { claim, eventually } from '../claims.js';
 import { each, words } from '../words.js';
