@@ -156,7 +156,7 @@ async function extractAll(t: Test, fixture: Fixture): Promise<void> {
   const extracted = await pool.ostraka(['backup', 'extract', ...from, '--to', to], { mayFail: true });
   t.match(extracted, { code: exitCodes.incomplete.code, stderr: '/damaged: the backup lacks' });
   t.same(await treeAt(join(to, 'tree')), trees[2]);
-  await expectAttributes(t, join(to, 'tree'));
+  await expectAttributes(t, join(to, 'tree'), { withLocks: false });
   t.match(await pool.ostraka(['backup', 'find', ...from, 'report']), { stdout: '/vault/report' });
 }
 

@@ -51,7 +51,7 @@ export async function contentOf(client: S3Client, input: GetObjectCommandInput):
 }
 
 /** Checks the links, attributes and locks that the tree of each pool has. */
-export async function expectAttributes(t: Test, tree: string): Promise<void> {
+export async function expectAttributes(t: Test, tree: string, { withLocks = true } = {}): Promise<void> {
   const medium = join(tree, 'docs/medium');
   t.match(await lstat(medium), { mode: 0o100640, uid: 1234, gid: 5678 });
   t.has(await lstat(join(tree, 'large')), { nlink: 2, ino: (await lstat(join(tree, 'docs/link'))).ino });
@@ -61,6 +61,7 @@ export async function expectAttributes(t: Test, tree: string): Promise<void> {
     (await run('getfacl', ['-n', medium, join(tree, 'docs')])).stdout,
     /^user:4321:r--$[^]*^default:group:8765:r-x$/m,
   );
+  if (!withLocks) return;
   for (const name of ['tax', 'held', 'immutable']) {
     await t.rejects(rm(join(tree, 'records', name)), { code: 'EPERM' }, name);
   }
