@@ -2,8 +2,9 @@
  * Reads files of a point, and adds their chunks to the index. That is needed for a file that an earlier release has
  * written, that has arrived as changes to another, or whose table was lost.
  */
-import { createHash } from 'node:crypto';
+import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
+import { checksum } from '../../../base/native/checksums.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
 import { CHUNK_WINDOW_BYTES, READ_BYTES, WINDOW_CHANGES } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
@@ -44,9 +45,10 @@ export class PointScan {
   }
 
   async #addFile(file: NodeId): Promise<void> {
-    const hash = createHash('sha256');
-    for await (const [, { offset, extent }] of this.#pieces(file, file)) hash.update(JSON.stringify([offset, extent]));
-    const layout = hash.digest('base64');
+    let layout = '';
+    for await (const [, { offset, extent }] of this.#pieces(file, file)) {
+      layout = checksum(Buffer.from(JSON.stringify([layout, offset, extent]))).toString('base64');
+    }
     if (this.#seen.has(layout)) return;
     this.#seen.set(layout, true);
     for await (const [, piece] of this.#pieces(file, file)) await this.#addPiece(file, piece);

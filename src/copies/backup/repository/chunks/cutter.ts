@@ -3,7 +3,7 @@
  * insertion moves no distant cut. If the sizes here change, no stored chunk is recognised any more.
  */
 import { Buffer } from 'node:buffer';
-import { createHmac, createSecretKey, type KeyObject, subtle, type webcrypto } from 'node:crypto';
+import { KeyedHash } from '../../../../base/crypto/keyed-hash.js';
 import { KiB, MiB } from '../../../../base/limits.js';
 import type { Extent } from '../packs/pack-format.js';
 import type { Sealer } from '../packs/sealer.js';
@@ -42,15 +42,14 @@ const newChunk = (): Chunk => ({ bytes: 0, id: undefined, extents: [], isKnown: 
 
 export class Cutter {
   readonly #gear = new Int32Array(256);
-  readonly #key: KeyObject;
-  #threadKey: Promise<webcrypto.CryptoKey> | undefined;
+  readonly #ids: KeyedHash;
   readonly #ended: { readonly chunk: Chunk; readonly parts: readonly Buffer[] }[] = [];
   #open = newChunk();
   #parts: Buffer[] = [];
   #hash = 0;
 
   constructor(sealer: Sealer) {
-    this.#key = createSecretKey(sealer.keyOf(Buffer.from('chunk ids')));
+    this.#ids = new KeyedHash(sealer.keyOf(Buffer.from('chunk ids')));
     const keys = Array.from({ length: 32 }, (_, at) => sealer.keyOf(Buffer.from(`chunk cuts ${at}`)));
     const gear = Buffer.concat(keys);
     for (const at of this.#gear.keys()) this.#gear[at] = gear.readInt32LE(4 * at);
@@ -106,22 +105,14 @@ export class Cutter {
     const hashing: Promise<void>[] = [];
     for (const { chunk, parts } of ended) {
       if (chunk.bytes > INLINE_BYTES_MAX) hashing.push(this.#hashInThread(chunk, parts));
-      else if (chunk.bytes >= NAMED_BYTES_MIN) this.#hashInline(chunk, parts);
+      else if (chunk.bytes >= NAMED_BYTES_MIN) chunk.id = this.#ids.of(parts).slice(0, ID_BYTES);
     }
     await Promise.all(hashing);
     return ended.map(({ chunk }) => chunk);
   }
 
-  #hashInline(chunk: Chunk, parts: readonly Buffer[]): void {
-    const hmac = createHmac('sha256', this.#key);
-    for (const part of parts) hmac.update(part);
-    chunk.id = hmac.digest().toString('latin1', 0, ID_BYTES);
-  }
-
   async #hashInThread(chunk: Chunk, parts: readonly Buffer[]): Promise<void> {
-    this.#threadKey ??= subtle.importKey('raw', this.#key.export(), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
-    const key = await this.#threadKey;
-    const digest = await subtle.sign('HMAC', key, Buffer.concat(parts));
-    chunk.id = Buffer.from(digest).toString('latin1', 0, ID_BYTES);
+    const digest = await this.#ids.inThread(parts);
+    chunk.id = digest.slice(0, ID_BYTES);
   }
 }

@@ -1,0 +1,26 @@
+/** HMAC-SHA256 of many inputs under one key. */
+import { Buffer } from 'node:buffer';
+import { createHmac, createSecretKey, type KeyObject, subtle, type webcrypto } from 'node:crypto';
+
+export class KeyedHash {
+  readonly #key: KeyObject;
+  #threadKey: Promise<webcrypto.CryptoKey> | undefined;
+
+  constructor(key: Buffer) {
+    this.#key = createSecretKey(key);
+  }
+
+  /** Returns the digest with one character for each byte, which spares a buffer. */
+  of(parts: readonly Buffer[]): string {
+    const hmac = createHmac('sha256', this.#key);
+    for (const part of parts) hmac.update(part);
+    return hmac.digest('binary');
+  }
+
+  /** Works like `of`, in Node's thread pool. */
+  async inThread(parts: readonly Buffer[]): Promise<string> {
+    this.#threadKey ??= subtle.importKey('raw', this.#key.export(), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
+    const digest = await subtle.sign('HMAC', await this.#threadKey, Buffer.concat(parts));
+    return Buffer.from(digest).toString('latin1');
+  }
+}
