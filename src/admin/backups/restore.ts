@@ -4,8 +4,10 @@ import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import type { OpenPart } from '../../copies/backup/choose-parts.js';
-import { normaliseDestination } from '../../copies/backup/open-destination.js';
+import { normaliseDestination, openDestination } from '../../copies/backup/open-destination.js';
 import type { ReceiveResult } from '../../copies/backup/results.js';
+import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { operation } from '../api/operation.js';
 import { refuseForeignBucket, spelledInPool } from '../api/paths.js';
@@ -83,7 +85,7 @@ export const restoreOperations = [
       };
       await refuseForeignBucket(host, options.into);
 
-      const [{ restore, restoreCluster }, { pointsOfPart }] = await Promise.all([
+      const [{ restore, restoreCluster }, { holdsCluster, pointsOfPart }] = await Promise.all([
         import('../../copies/backup/restore.js'),
         import('../../copies/backup/choose-parts.js'),
       ]);
@@ -94,6 +96,11 @@ export const restoreOperations = [
         if (backup?.whole !== undefined) {
           const partition = site.cluster?.partition ?? 0;
           return { received: await fromParts((open) => restoreCluster(site, open, partition, options, work)) };
+        }
+        const openPart: OpenPart = (partition) =>
+          openDestination({ address: partAddress(access.address, partition) }, { ...work, random: site.random });
+        if (backup === undefined && isSshAddress(access.address) && (await holdsCluster(openPart))) {
+          return { received: await fromParts((open) => restoreCluster(site, open, 0, options, work)) };
         }
         const received = await backups
           .readFrom(access, request.limit, work, (destination) => restore(site, destination, options, work))
