@@ -447,6 +447,10 @@ export interface Operations {
         path: string;
         /** If it is present, only these directories are copied, and `path` is their common one. */
         paths?: ReadonlyArray<string>;
+        /** The patterns of the paths that are left out. */
+        exclude?: ReadonlyArray<string>;
+        /** The contents of directories with a CACHEDIR.TAG are left out. */
+        exclude_caches?: boolean;
         /** It is null for a backup that runs only on request. */
         every_seconds: number | null;
         /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -469,7 +473,7 @@ export interface Operations {
           code: string;
           message: string;
         } | null;
-        /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+        /** The last good copy, or the backup itself if it has none, is older than two intervals, or than `away_seconds`. */
         overdue: boolean;
         running: {
           step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
@@ -509,6 +513,36 @@ export interface Operations {
         parity_percent?: number | null;
         accounts?: boolean;
         expire_others?: boolean;
+        /** When the runs start, as HH:MM in `time_zone`. */
+        time_of_day?: string;
+        time_zone?: string;
+        /** The disk is meant to be away, and its copy may get this old. */
+        away_seconds?: number;
+        /** Such a disk is not there now. */
+        is_away?: boolean;
+        change_guard?: boolean;
+        /** Nothing from before it expires until `backup-confirm`. */
+        mass_change?: {
+          /** The time of the last state before the change. */
+          since: number;
+          /** The time of the first state after it. */
+          at: number;
+          /** The number of files before it. */
+          files: number;
+          /** An estimate of the share of them that has vanished or changed. */
+          percent: number;
+        };
+        /** That of the destination. A bucket does not tell it. */
+        free_space?: {
+          bytes: number;
+          /** When it was measured. */
+          at: number;
+        };
+        /** The file from which a command has read the key, and whether the key was changed since. */
+        key_file?: {
+          path: string;
+          is_replaced: boolean;
+        };
       }> | null;
       replicas?: ReadonlyArray<{
         /** The read-only directory, from the root of the pool. */
@@ -2050,6 +2084,8 @@ export interface Operations {
             /** A long list is cut off. */
             paths: ReadonlyArray<string>;
           };
+          /** The backup's directories that the pool lacks. `incomplete` has them too. */
+          absent_paths?: ReadonlyArray<string>;
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -2558,6 +2594,8 @@ export interface Operations {
         held_until: number | null;
         /** The schedule took it, and may delete it. */
         scheduled: boolean;
+        /** The backup that keeps the snapshot, to find what has changed since. */
+        base_of?: string;
         /** The file data that deleting only this snapshot would free. Null if it could not be counted. */
         freed_bytes: number | null;
       }>;
@@ -2707,6 +2745,8 @@ export interface Operations {
       state: {
         /** The snapshot is gone, and its data is being freed. */
         deleted: boolean;
+        /** The backup that keeps the snapshot, to find what has changed since. */
+        base_of?: string;
         done_bytes: number;
         /** Null if it could not be counted. */
         total_bytes: number | null;
@@ -2781,6 +2821,10 @@ export interface Operations {
         path: string;
         /** If it is present, only these directories are copied, and `path` is their common one. */
         paths?: ReadonlyArray<string>;
+        /** The patterns of the paths that are left out. */
+        exclude?: ReadonlyArray<string>;
+        /** The contents of directories with a CACHEDIR.TAG are left out. */
+        exclude_caches?: boolean;
         /** It is null for a backup that runs only on request. */
         every_seconds: number | null;
         /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -2803,7 +2847,7 @@ export interface Operations {
           code: string;
           message: string;
         } | null;
-        /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+        /** The last good copy, or the backup itself if it has none, is older than two intervals, or than `away_seconds`. */
         overdue: boolean;
         running: {
           step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
@@ -2843,6 +2887,36 @@ export interface Operations {
         parity_percent?: number | null;
         accounts?: boolean;
         expire_others?: boolean;
+        /** When the runs start, as HH:MM in `time_zone`. */
+        time_of_day?: string;
+        time_zone?: string;
+        /** The disk is meant to be away, and its copy may get this old. */
+        away_seconds?: number;
+        /** Such a disk is not there now. */
+        is_away?: boolean;
+        change_guard?: boolean;
+        /** Nothing from before it expires until `backup-confirm`. */
+        mass_change?: {
+          /** The time of the last state before the change. */
+          since: number;
+          /** The time of the first state after it. */
+          at: number;
+          /** The number of files before it. */
+          files: number;
+          /** An estimate of the share of them that has vanished or changed. */
+          percent: number;
+        };
+        /** That of the destination. A bucket does not tell it. */
+        free_space?: {
+          bytes: number;
+          /** When it was measured. */
+          at: number;
+        };
+        /** The file from which a command has read the key, and whether the key was changed since. */
+        key_file?: {
+          path: string;
+          is_replaced: boolean;
+        };
       }>;
       replicas: ReadonlyArray<{
         /** The read-only directory, from the root of the pool. */
@@ -2954,6 +3028,20 @@ export interface Operations {
       paths?: ReadonlyArray<string>;
       /** In seconds. With null, or without it in a new backup, it runs only on request. */
       every?: number | null;
+      /** Lines of a .gitignore file at the root of the pool. They follow the earlier ones. */
+      exclude?: ReadonlyArray<string>;
+      /** Removes the earlier patterns. */
+      clearExcludes?: boolean;
+      /** Leaves out the contents of directories with a CACHEDIR.TAG. */
+      excludeCaches?: boolean;
+      /** The time of the runs, as HH:MM in the machine's zone. A backup without an interval then runs daily. */
+      at?: string | null;
+      /** The disk is meant to be away, and its copy may get this many seconds old. A run starts when it returns, and a backup without an interval then runs daily. */
+      away?: number | null;
+      /** If most files vanish or change, nothing earlier expires until `backup-confirm`. A new backup has it. */
+      changeGuard?: boolean;
+      /** The file on the pool's machine that holds the key. Only `doctor` reads it. */
+      keyFile?: string;
       /** Without it, nothing expires. */
       keep?: {
         /** The default is 0. */
@@ -2966,6 +3054,7 @@ export interface Operations {
         monthly?: number;
         /** The default is 0. */
         yearly?: number;
+        last?: number;
       };
       /** Users, keys and policies are copied too. */
       accounts?: boolean;
@@ -2990,6 +3079,10 @@ export interface Operations {
       path: string;
       /** If it is present, only these directories are copied, and `path` is their common one. */
       paths?: ReadonlyArray<string>;
+      /** The patterns of the paths that are left out. */
+      exclude?: ReadonlyArray<string>;
+      /** The contents of directories with a CACHEDIR.TAG are left out. */
+      exclude_caches?: boolean;
       /** It is null for a backup that runs only on request. */
       every_seconds: number | null;
       /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -3012,7 +3105,7 @@ export interface Operations {
         code: string;
         message: string;
       } | null;
-      /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+      /** The last good copy, or the backup itself if it has none, is older than two intervals, or than `away_seconds`. */
       overdue: boolean;
       running: {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
@@ -3052,6 +3145,36 @@ export interface Operations {
       parity_percent?: number | null;
       accounts?: boolean;
       expire_others?: boolean;
+      /** When the runs start, as HH:MM in `time_zone`. */
+      time_of_day?: string;
+      time_zone?: string;
+      /** The disk is meant to be away, and its copy may get this old. */
+      away_seconds?: number;
+      /** Such a disk is not there now. */
+      is_away?: boolean;
+      change_guard?: boolean;
+      /** Nothing from before it expires until `backup-confirm`. */
+      mass_change?: {
+        /** The time of the last state before the change. */
+        since: number;
+        /** The time of the first state after it. */
+        at: number;
+        /** The number of files before it. */
+        files: number;
+        /** An estimate of the share of them that has vanished or changed. */
+        percent: number;
+      };
+      /** That of the destination. A bucket does not tell it. */
+      free_space?: {
+        bytes: number;
+        /** When it was measured. */
+        at: number;
+      };
+      /** The file from which a command has read the key, and whether the key was changed since. */
+      key_file?: {
+        path: string;
+        is_replaced: boolean;
+      };
       warnings?: ReadonlyArray<string>;
       recovery?: {
         address: string;
@@ -3087,8 +3210,21 @@ export interface Operations {
       paths?: ReadonlyArray<string>;
       /** In seconds. */
       every?: number | null;
+      /** Lines of a .gitignore file at the root of the pool. They follow the earlier ones. */
+      exclude?: ReadonlyArray<string>;
+      /** Removes the earlier patterns. */
+      clearExcludes?: boolean;
+      /** Leaves out the contents of directories with a CACHEDIR.TAG. */
+      excludeCaches?: boolean;
+      /** The time of the runs, as HH:MM in the machine's zone. A backup without an interval then runs daily. */
+      at?: string | null;
+      /** The disk is meant to be away, and its copy may get this many seconds old. A run starts when it returns, and a backup without an interval then runs daily. */
+      away?: number | null;
+      /** If most files vanish or change, nothing earlier expires until `backup-confirm`. A new backup has it. */
+      changeGuard?: boolean;
       /** The periods that it omits keep their counts. */
       keep?: {
+        last?: number;
         hourly?: number;
         daily?: number;
         weekly?: number;
@@ -3115,6 +3251,10 @@ export interface Operations {
       path: string;
       /** If it is present, only these directories are copied, and `path` is their common one. */
       paths?: ReadonlyArray<string>;
+      /** The patterns of the paths that are left out. */
+      exclude?: ReadonlyArray<string>;
+      /** The contents of directories with a CACHEDIR.TAG are left out. */
+      exclude_caches?: boolean;
       /** It is null for a backup that runs only on request. */
       every_seconds: number | null;
       /** Such as "hourly=24,daily=30". It is null if every point in time is kept. */
@@ -3137,7 +3277,7 @@ export interface Operations {
         code: string;
         message: string;
       } | null;
-      /** The last good copy, or the backup itself if it has none, is older than two intervals. */
+      /** The last good copy, or the backup itself if it has none, is older than two intervals, or than `away_seconds`. */
       overdue: boolean;
       running: {
         step: "connecting" | "sending" | "receiving" | "publishing" | "expiring" | "checking";
@@ -3177,6 +3317,36 @@ export interface Operations {
       parity_percent?: number | null;
       accounts?: boolean;
       expire_others?: boolean;
+      /** When the runs start, as HH:MM in `time_zone`. */
+      time_of_day?: string;
+      time_zone?: string;
+      /** The disk is meant to be away, and its copy may get this old. */
+      away_seconds?: number;
+      /** Such a disk is not there now. */
+      is_away?: boolean;
+      change_guard?: boolean;
+      /** Nothing from before it expires until `backup-confirm`. */
+      mass_change?: {
+        /** The time of the last state before the change. */
+        since: number;
+        /** The time of the first state after it. */
+        at: number;
+        /** The number of files before it. */
+        files: number;
+        /** An estimate of the share of them that has vanished or changed. */
+        percent: number;
+      };
+      /** That of the destination. A bucket does not tell it. */
+      free_space?: {
+        bytes: number;
+        /** When it was measured. */
+        at: number;
+      };
+      /** The file from which a command has read the key, and whether the key was changed since. */
+      key_file?: {
+        path: string;
+        is_replaced: boolean;
+      };
       warnings: ReadonlyArray<string>;
     };
   };
@@ -3218,6 +3388,8 @@ export interface Operations {
         salt: string;
         key: string;
       };
+      /** The file on the pool's machine that holds the key. Only `doctor` reads it. */
+      keyFile?: string;
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
       partitions?: "all" | "one";
     };
@@ -3242,6 +3414,60 @@ export interface Operations {
       old_key_opens: boolean;
     };
   };
+  /** List a directory of a point in a backup's repository, by the bytes of the names. */
+  'backup-files': {
+    request: {
+      name: string;
+      /** A point as `backup-points` names it. The default is the newest of this pool. */
+      point?: string;
+      /** From the top of what was copied. Write a byte that is not UTF-8 as `\xNN`. The default is "/". */
+      path?: string;
+      /** The `next` of the page before. */
+      after?: string;
+    };
+    answer: {
+      point: {
+        /** Its number in a repository, or the name of its snapshot in the other machine's pool. */
+        point: string;
+        /** The id of the state of the tree, which is the same wherever that is kept. */
+        state: string;
+        /** The time of the sender's snapshot. */
+        at: number;
+        /** The sum of the sizes of the files. Only a repository knows this and the next two. */
+        bytes: number | null;
+        added_bytes: number | null;
+        files: number | null;
+        /** The id of the pool that has written it to a repository. */
+        pool?: string | null;
+        /** The directories of that pool which it holds. Only a repository knows them. */
+        paths?: ReadonlyArray<string>;
+        /** Whether the backup's last check has found it incomplete. */
+        damaged?: boolean;
+      };
+      items: ReadonlyArray<{
+        /** From the top of what was copied. A byte B that is not UTF-8 is the code unit 0xdc00 + B. */
+        path: string;
+        type: "file" | "directory" | "symlink" | "special";
+        /** It is 0 for a directory. */
+        size: number;
+        /** The permissions, in octal. */
+        mode: string;
+        uid: number;
+        gid: number;
+        modified_at: number;
+        /** That of a symbolic link. */
+        target?: string;
+      }>;
+      /** The `after` of the next page. */
+      next: string | null;
+      /** What damage keeps from being listed. */
+      incomplete?: {
+        count: number;
+        /** A long list is cut off. */
+        paths: ReadonlyArray<string>;
+      };
+    };
+  };
   /** Remove a backup and its snapshots, and leave its destination as it is. */
   'backup-remove': {
     request: {
@@ -3255,6 +3481,17 @@ export interface Operations {
       name: string;
       /** Those that were kept, or cannot be deleted now. */
       snapshots_left: ReadonlyArray<string>;
+    };
+  };
+  /** Confirm that most files were meant to vanish or change, so that points and snapshots expire again. */
+  'backup-confirm': {
+    request: {
+      name: string;
+    };
+    answer: {
+      name: string;
+      /** False if no such change was waiting. */
+      confirmed: boolean;
     };
   };
   /** List the points in time at a backup's destination, oldest first. */
@@ -3278,6 +3515,8 @@ export interface Operations {
         files: number | null;
         /** The id of the pool that has written it to a repository. */
         pool?: string | null;
+        /** The directories of that pool which it holds. Only a repository knows them. */
+        paths?: ReadonlyArray<string>;
         /** Whether the backup's last check has found it incomplete. */
         damaged?: boolean;
       }>;
@@ -3353,6 +3592,8 @@ export interface Operations {
             /** A long list is cut off. */
             paths: ReadonlyArray<string>;
           };
+          /** The backup's directories that the pool lacks. `incomplete` has them too. */
+          absent_paths?: ReadonlyArray<string>;
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -3471,6 +3712,8 @@ export interface Operations {
             /** A long list is cut off. */
             paths: ReadonlyArray<string>;
           };
+          /** The backup's directories that the pool lacks. `incomplete` has them too. */
+          absent_paths?: ReadonlyArray<string>;
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -3525,6 +3768,8 @@ export interface Operations {
       name: string;
       /** Their numbers, or `damaged` for those that do not restore completely. */
       points: ReadonlyArray<string> | "damaged";
+      /** Also removes the points that may hold the last copy of some files. */
+      lastCopy?: boolean;
     };
     answer: {
       progress: {
@@ -3587,6 +3832,8 @@ export interface Operations {
             /** A long list is cut off. */
             paths: ReadonlyArray<string>;
           };
+          /** The backup's directories that the pool lacks. `incomplete` has them too. */
+          absent_paths?: ReadonlyArray<string>;
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -3745,6 +3992,8 @@ export interface Operations {
             /** A long list is cut off. */
             paths: ReadonlyArray<string>;
           };
+          /** The backup's directories that the pool lacks. `incomplete` has them too. */
+          absent_paths?: ReadonlyArray<string>;
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };
@@ -3860,6 +4109,8 @@ export interface Operations {
             /** A long list is cut off. */
             paths: ReadonlyArray<string>;
           };
+          /** The backup's directories that the pool lacks. `incomplete` has them too. */
+          absent_paths?: ReadonlyArray<string>;
           /** What the copy lacks, or what was left undone. */
           notes: ReadonlyArray<string>;
         };

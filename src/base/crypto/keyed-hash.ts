@@ -1,9 +1,11 @@
 /** HMAC-SHA256 of many inputs under one key. */
 import { Buffer } from 'node:buffer';
 import { createHmac, createSecretKey, type KeyObject, subtle, type webcrypto } from 'node:crypto';
+import { lengthOf } from '../data/bytes.js';
 
 export class KeyedHash {
   readonly #key: KeyObject;
+  #joined = Buffer.alloc(0);
   #threadKey: Promise<webcrypto.CryptoKey> | undefined;
 
   constructor(key: Buffer) {
@@ -20,7 +22,12 @@ export class KeyedHash {
   /** Works like `of`, in Node's thread pool. */
   async inThread(parts: readonly Buffer[]): Promise<string> {
     this.#threadKey ??= subtle.importKey('raw', this.#key.export(), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
-    const digest = await subtle.sign('HMAC', await this.#threadKey, Buffer.concat(parts));
+    const key = await this.#threadKey;
+    // The Web Crypto standard has `sign` copy its input before it returns, so one buffer serves all calls.
+    if (this.#joined.length < lengthOf(parts)) this.#joined = Buffer.allocUnsafeSlow(lengthOf(parts));
+    let bytes = 0;
+    for (const part of parts) bytes += part.copy(this.#joined, bytes);
+    const digest = await subtle.sign('HMAC', key, this.#joined.subarray(0, bytes));
     return Buffer.from(digest).toString('latin1');
   }
 }

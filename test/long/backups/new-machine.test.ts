@@ -48,7 +48,8 @@ t.test('a new pool sends under 2 %, and an ordinary user extracts all', { skip, 
     t.ok(bytes < 0.02 * firstBytes, `${what}, ${bytes} of ${firstBytes} bytes are sent`);
   }
 
-  const points = (await fresh.json(['backup', 'list', fresh.name, 'usb'])) as unknown as { point: string }[];
+  const listed = await fresh.ostraka(['backup', 'list', fresh.name, 'usb', '--json']);
+  const points = JSON.parse(listed.stdout) as { point: string }[];
   const extract = [
     'backup',
     'extract',

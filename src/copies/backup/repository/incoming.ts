@@ -60,7 +60,7 @@ export async function bytesUnder(objects: Objects, prefix: string): Promise<numb
 
 export class StoreIncoming implements Incoming<Point> {
   readonly position: Position;
-  readonly copiesData = false;
+  readonly copiesData = true;
   readonly takesShares: boolean;
   readonly #shared: SharedPieces;
   readonly #data: PackWriter;
@@ -190,6 +190,7 @@ export class StoreIncoming implements Incoming<Point> {
         await this.#save(false);
       }
     }
+    this.#windows.release(window);
   }
 
   async #saveIfDue(): Promise<void> {

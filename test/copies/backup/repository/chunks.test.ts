@@ -101,6 +101,21 @@ t.test('another pool sends nothing again, and a rewritten file sends one chunk',
   t.ok(next.sentBytes < 1.1 * CHUNK_BYTES_MAX && next.fetchedBytes < 32 * KiB);
 });
 
+t.test('a sender may reuse its buffer', async (t) => {
+  const store = await (await TestBackup.create()).open();
+  const content = noise(3, 14 * MiB);
+  const buffer = Buffer.alloc(700 * KiB);
+  const incoming = await store.incoming(transferOf('one'));
+  await incoming.add([top(), node(2, 'a', content.length)]);
+  for (let offset = 0; offset < content.length; offset += buffer.length) {
+    const bytes = content.copy(buffer, 0, offset);
+    await incoming.add(data(buffer.subarray(0, bytes), offset));
+  }
+  t.same(await restored(store, await incoming.finish()), { a: digestOf(content) });
+  const { addedBytes } = await pump(store, senderOf(transferOf('two'), whole(content)));
+  t.ok(addedBytes < 16 * KiB, 'each chunk has got the id of its own bytes');
+});
+
 t.test('equal files in one transfer are stored once', async (t) => {
   const backup = await TestBackup.create();
   const { sentBytes, files } = await send(backup, ['one'], [...whole(SMALL), ...file(3, 'b', SMALL)]);

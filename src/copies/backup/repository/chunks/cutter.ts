@@ -60,7 +60,7 @@ export class Cutter {
     return this.#open;
   }
 
-  /** Continues the content. The buffer must not change afterwards. */
+  /** Continues the content. The buffer must not change until `take` has returned its chunks. */
   push(content: Buffer): Slice[] {
     const slices: Slice[] = [];
     for (let at = 0; at < content.length;) {
@@ -80,11 +80,14 @@ export class Cutter {
     const gear = this.#gear;
     const chunkStart = from - this.#open.bytes;
     const limit = chunkStart + CHUNK_BYTES_MAX;
-    const end = Math.min(content.length, limit);
-    let hash = this.#hash;
-    for (let at = Math.max(from, chunkStart + CUT_BYTES_MIN); at < end; at++) {
+    // With `| 0`, V8 keeps all values of the loop in integer registers.
+    const start = Math.max(from, chunkStart + CUT_BYTES_MIN) | 0;
+    const end = Math.min(content.length, limit) | 0;
+    const shift = CUT_SHIFT | 0;
+    let hash = this.#hash | 0;
+    for (let at = start; at < end; at++) {
       hash = ((hash << 1) + (gear[content[at] as number] as number)) | 0;
-      if (hash >>> CUT_SHIFT === 0) return at + 1;
+      if (hash >>> shift === 0) return at + 1;
     }
     this.#hash = hash;
     return end === limit ? end : undefined;

@@ -2,14 +2,29 @@
  * Holds the changes of a transfer back until the chunks of their data are complete. The changes stay as they came, so
  * no pack or checkpoint ends at a cut, which would show the store where the cuts are.
  */
+import { Buffer } from 'node:buffer';
+import { assert } from '../../../../base/assert.js';
 import { ignoreFailure } from '../../../../base/errors.js';
-import { type Change, isContent, type NodeId } from '../../../../engine/namespace/api/tree-changes.js';
+import {
+  type Change,
+  CHANGE_DATA_BYTES_MAX,
+  isContent,
+  type NodeId,
+} from '../../../../engine/namespace/api/tree-changes.js';
 import { CHUNK_WINDOW_BYTES, REWRITTEN_SHARE, WINDOW_CHANGES } from '../../limits.js';
 import type { Sealer } from '../packs/sealer.js';
 import { type Chunk, Cutter, type Slice } from './cutter.js';
 
+interface HeldChange {
+  /** The sender may have reused its data. The slices have a copy. */
+  readonly change: Change;
+  readonly slices: readonly Slice[];
+  /** A buffer that only earlier changes use. */
+  readonly filled?: Buffer | undefined;
+}
+
 export interface Window {
-  readonly changes: readonly { readonly change: Change; readonly slices: readonly Slice[] }[];
+  readonly changes: readonly HeldChange[];
   /** With those of earlier windows, these are all chunks of the changes. */
   readonly chunks: Promise<readonly Chunk[]>;
   /** The files of the base whose successors arrive as data from their start on. */
@@ -18,7 +33,11 @@ export interface Window {
 
 export class Windows {
   readonly #cutter: Cutter;
-  readonly #changes: Window['changes'][number][] = [];
+  readonly #changes: HeldChange[] = [];
+  /** New buffers for all data would make V8 collect its whole heap every few windows. */
+  readonly #spare: Buffer[] = [];
+  #buffer: Buffer | undefined;
+  #bufferBytes = 0;
   readonly #rewritten: NodeId[] = [];
   /** What has been added since the last window. */
   #bytes = 0;
@@ -39,7 +58,7 @@ export class Windows {
   add(change: Change): void {
     const continues = change.kind === 'data' && change.offset === this.#offset;
     if (!continues) this.#cutter.end();
-    this.#changes.push({ change, slices: change.kind === 'data' ? this.#cutter.push(change.data) : [] });
+    this.#changes.push(change.kind === 'data' ? this.#holdData(change) : { change, slices: [] });
     this.#count++;
     if (change.kind === 'data') {
       this.#bytes += change.bytes;
@@ -52,6 +71,27 @@ export class Windows {
       this.#bytes += change.value?.length ?? 0;
     } else if (isContent(change)) {
       this.#file = undefined;
+    }
+  }
+
+  #holdData(change: Extract<Change, { kind: 'data' }>): HeldChange {
+    const { data } = change;
+    assert(data.length <= CHANGE_DATA_BYTES_MAX, 'the data of a change fits a buffer');
+    let filled: Buffer | undefined;
+    if (this.#buffer === undefined || this.#bufferBytes + data.length > this.#buffer.length) {
+      filled = this.#buffer;
+      this.#buffer = this.#spare.pop() ?? Buffer.allocUnsafeSlow(CHANGE_DATA_BYTES_MAX);
+      this.#bufferBytes = 0;
+    }
+    const copy = this.#buffer.subarray(this.#bufferBytes, this.#bufferBytes + data.length);
+    this.#bufferBytes += data.copy(copy);
+    return { change, slices: this.#cutter.push(copy), filled };
+  }
+
+  /** Follows the use of each window, in order. */
+  release({ changes }: Window): void {
+    for (const { filled } of changes) {
+      if (filled !== undefined) this.#spare.push(filled);
     }
   }
 
