@@ -85,6 +85,14 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
       'no snapshot is left behind',
     );
   });
+
+  await t.test("a restore by address joins the partitions of a cluster's mirror", async (t) => {
+    const address = `ssh://${TestSshd.HOST}/tank/whole`;
+    await a.json('backup', 'add', CLUSTER, 'whole', '--to', address, '--all');
+    await a.json('backup', 'run', CLUSTER, 'whole');
+    await a.json('backup', 'restore', CLUSTER, '--from', address, '--path', 'sent/later', '--into', 'back');
+    t.ok(await exists(join(a.mountpoint, 'back', 'later')));
+  });
   t.match(await a.ostraka(['check', CLUSTER], true), { code: 0 });
   t.notMatch((await snapshotsOf(vault)).join(), /receiving/);
   await isClean(t, vault);
