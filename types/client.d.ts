@@ -3182,6 +3182,8 @@ export interface Operations {
         path: string;
         /** The directory that a restore must go into, so that each file gets its old path. */
         top?: string;
+        /** What the backup leaves out, in words. */
+        excluded?: string;
         /** It is null if the backup has no key. */
         key_fingerprint: string | null;
         accounts: boolean;
@@ -3361,6 +3363,8 @@ export interface Operations {
       path: string;
       /** The directory that a restore must go into, so that each file gets its old path. */
       top?: string;
+      /** What the backup leaves out, in words. */
+      excluded?: string;
       /** It is null if the backup has no key. */
       key_fingerprint: string | null;
       accounts: boolean;
@@ -3400,6 +3404,8 @@ export interface Operations {
         path: string;
         /** The directory that a restore must go into, so that each file gets its old path. */
         top?: string;
+        /** What the backup leaves out, in words. */
+        excluded?: string;
         /** It is null if the backup has no key. */
         key_fingerprint: string | null;
         accounts: boolean;
@@ -3441,6 +3447,8 @@ export interface Operations {
         pool?: string | null;
         /** The directories of that pool which it holds. Only a repository knows them. */
         paths?: ReadonlyArray<string>;
+        /** Most files had vanished or changed since this time, and nobody had confirmed that. */
+        unconfirmed_since?: number;
         /** Whether the backup's last check has found it incomplete. */
         damaged?: boolean;
       };
@@ -3517,6 +3525,8 @@ export interface Operations {
         pool?: string | null;
         /** The directories of that pool which it holds. Only a repository knows them. */
         paths?: ReadonlyArray<string>;
+        /** Most files had vanished or changed since this time, and nobody had confirmed that. */
+        unconfirmed_since?: number;
         /** Whether the backup's last check has found it incomplete. */
         damaged?: boolean;
       }>;

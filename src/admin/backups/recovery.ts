@@ -4,15 +4,17 @@ import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, type Infer, text } from '../../base/data/schemas.js';
 import { connectionVariables, PROXY_VARIABLES } from '../../pool/config/connection-variables.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
-import type { Backup, DestinationAccess } from '../../copies/backup/definitions.js';
+import type { Backup, DestinationAccess, Excluding } from '../../copies/backup/definitions.js';
 import { shown } from '../../copies/backup/site.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
+import { excludedText } from '../monitoring/api/copies-text.js';
 import type { Host } from '../api/host.js';
 
 export const recoverySchema = v.object({
   address: text,
   path: about('The directories that are copied, separated by commas.', text),
   top: about('The directory that a restore must go into, so that each file gets its old path.', v.optional(text)),
+  excluded: about('What the backup leaves out, in words.', v.optional(text)),
   key_fingerprint: about('It is null if the backup has no key.', v.nullable(text)),
   accounts: flag,
   pool_is_encrypted: flag,
@@ -44,13 +46,15 @@ export function neededVariables(
 
 export function recoveryOf(
   { pool }: Host,
-  { target, whole, path, included, accounts }: Pick<Backup, 'target' | 'whole' | 'path' | 'included' | 'accounts'>,
-  slot = target.key?.slot,
+  backup: Pick<Backup, 'target' | 'whole' | 'path' | 'included' | 'accounts'> & Excluding,
+  slot = backup.target.key?.slot,
 ): Recovery {
+  const { target, whole, path, included, accounts } = backup;
   return {
     address: whole ?? target.address,
     path: chosenPaths({ path, included }).map(shown).join(', '),
     top: shown(path),
+    excluded: excludedText({ exclude: backup.exclude, exclude_caches: backup.excludesCaches }),
     key_fingerprint: slot === undefined ? null : slotFingerprint(slot),
     accounts,
     pool_is_encrypted: pool.keySlots !== undefined,

@@ -1,5 +1,5 @@
 /** Words the recovery sheet of a backup, for the command and the console. */
-import { shellWord } from '../../base/printable.js';
+import { printable, shellWord } from '../../base/printable.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { isSshAddress } from '../../copies/backup/ssh/address.js';
@@ -47,6 +47,7 @@ export function sheetOf(poolName: string, recovery: Recovery): Sheet {
   // The command would take an absolute path for one of the machine, if that exists.
   const into = recovery.top?.slice(1) || '/';
   const commands = preparation(recovery);
+  if (recovery.excluded !== undefined) commands.unshift(`# The backup excludes ${printable(recovery.excluded)}.`);
   if (fingerprint !== null) {
     commands.push(`# Put the backup's key or passphrase into the file ${KEY_FILE}.`, `ostraka backup test-key ${from}`);
   }

@@ -45,6 +45,8 @@ export class BackupRun {
   readonly #notes = new Set<string>();
   readonly #verification: Verification;
   readonly #guard: ChangeGuard;
+  /** The repository holds the data of a transfer that this run has given up. */
+  #hasLeftovers = false;
   #expired = 0;
   #repaired = 0;
   #mapMark: string | undefined;
@@ -86,8 +88,9 @@ export class BackupRun {
     await this.#dropExcept(base?.snapshot, pending?.snapshot);
 
     const pendingBase = interrupted?.base === undefined ? undefined : base;
-    const resumed = pending !== undefined && (await this.#resume(pending.snapshot, pendingBase));
+    const resumed = pending !== undefined && (await this.#resume(pending, pendingBase));
     if (resumed) base = await this.#usable(pending);
+    this.#hasLeftovers = interrupted !== undefined && !resumed && !isSshAddress(backup.target.address);
     for (let copies = 1; ; copies++) {
       const snapshot = await this.#snapshotOrPresent();
       const before = this.#missingOf(base);
@@ -159,31 +162,33 @@ export class BackupRun {
   }
 
   /** Completes an interrupted transfer. Returns false if it would only stand in the way of the present files. */
-  async #resume(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
+  async #resume(pending: KeptState, base: KeptState | undefined): Promise<boolean> {
     try {
-      await this.#send(pending, base, true);
+      await this.#send(pending.snapshot, base, true);
       return true;
     } catch (thrown) {
       if (isErrno(thrown, 'ESTALE')) return false;
       const isTooLarge = isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT');
       if (!isTooLarge) throw thrown;
-      const hasShrunk = await this.#hasShrunk(pending, base).catch(ignoreFailure);
-      if (hasShrunk) return false;
+      const isOutdated = await this.#isOutdated(pending, base).catch(ignoreFailure);
+      if (isOutdated) return false;
       throw thrown;
     }
   }
 
-  async #hasShrunk(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
-    const bytesOf = async (snapshot: Snapshot): Promise<number> => {
-      const outgoing = await this.#outgoing(snapshot, base);
+  async #isOutdated(pending: KeptState, base: KeptState | undefined): Promise<boolean> {
+    const bytesOf = async (snapshot: Snapshot, since = base): Promise<number> => {
+      const outgoing = await this.#outgoing(snapshot, since);
       const { bytes } = await outgoing.measure(this.work.signal);
       return bytes;
     };
     const present = await this.#takeSnapshot();
     const presentBytes = await bytesOf(present);
-    const pendingBytes = await bytesOf(pending);
-    await this.#dropExcept(base?.snapshot, pending);
-    return presentBytes < SMALLER_SHARE * pendingBytes;
+    const pendingBytes = await bytesOf(pending.snapshot);
+    // A repository may have what was written since, as when the files were put back after an accident.
+    const newerBytes = isSshAddress(this.backup.target.address) ? 0 : await bytesOf(present, pending);
+    await this.#dropExcept(base?.snapshot, pending.snapshot);
+    return presentBytes - newerBytes < SMALLER_SHARE * pendingBytes;
   }
 
   #outgoing(snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
@@ -307,6 +312,7 @@ export class BackupRun {
     const delivery: Delivery = {
       transfer,
       paths: included && chosenPaths({ path: backup.path, included }).map(shown),
+      unconfirmedSince: this.backup.massChange?.report.since,
       evidence: this.#verification.evidence,
       force: work.force,
       isReturn,
@@ -331,6 +337,10 @@ export class BackupRun {
       }
       // A lower --keep is the way to make room.
       if (error.code === 'ENOSPC') await this.#expire(delivery).catch(ignoreFailure);
+      if (error.code === 'ENOSPC' && this.#hasLeftovers) {
+        this.#hasLeftovers = false;
+        return this.#send(snapshot, base);
+      }
       // The destination has published the state, and only its answer was lost.
       if (error.code !== 'EALREADY') throw error;
     }

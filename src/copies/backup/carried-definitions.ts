@@ -21,7 +21,7 @@ import { TARGETS_MAX } from '../../engine/objects/outbox/limits.js';
 import { barriersAbove, readSettings } from '../../engine/history/mirrors/tree-settings.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
-import { type Included, INCLUDED_PATHS_MAX, isIncluded } from '../../engine/namespace/api/included-paths.js';
+import { INCLUDED_PATHS_MAX, isIncluded } from '../../engine/namespace/api/included-paths.js';
 import type { Backup } from './definitions.js';
 import { type Site, stored } from './site.js';
 import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './part-record.js';
@@ -50,6 +50,8 @@ const carriedSchema = v.object({
   /** The id of the pool in which the state arose, and the path of the tree there. */
   pool: text,
   path: texts,
+  /** Most files had changed since this time, and the operator had not confirmed that. */
+  unconfirmedSince: v.optional(v.number()),
   /** The tree has only these directories. */
   included: v.optional(v.pipe(v.array(texts), v.maxLength(INCLUDED_PATHS_MAX))),
   /** That of the tree's directory, which a full restore keeps. */
@@ -104,7 +106,7 @@ export async function exportDefinitions(
   path: readonly string[],
   withSecrets: boolean,
   owned?: Owned,
-  included?: Included,
+  { included, massChange }: Pick<Backup, 'included' | 'massChange'> = {},
 ): Promise<string> {
   const { metadataStore, objects, outbox } = site.pool.namespace;
   const state = stateAt(site, snapshot);
@@ -123,6 +125,7 @@ export async function exportDefinitions(
     pool: site.id,
     path: [...path],
     included,
+    unconfirmedSince: massChange?.report.since,
     identity: identityOf((await rowAt(state, stored(path))) ?? { btime: undefined }),
     blocksPublicAccess: site.blocksPublicAccess?.() === true,
     deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),
@@ -152,14 +155,14 @@ export async function exportDefinitions(
  */
 export async function definitionsFor(
   site: Site,
-  { path, included, accounts, target, snapshots }: Backup,
+  { path, included, massChange, accounts, target, snapshots }: Backup,
   snapshot: Snapshot,
   notes: Set<string>,
 ): Promise<Buffer | undefined> {
   try {
     const withSecrets = accounts || target.key?.master !== undefined;
     const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
-    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, included);
+    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, { included, massChange });
     return Buffer.from(json);
   } catch (thrown) {
     notes.add(leftOut(thrown));

@@ -19,13 +19,20 @@ export function damageText({
   return `${plural(objects, 'object')} in its repository could not be repaired`;
 }
 
+const utcText = (seconds: number): string => new Date(seconds * 1000).toISOString().slice(0, -5).replace('T', ' ');
+
+/** Warns the operator who restores a point from after a mass change. */
+export function unconfirmedText(sinceSeconds: number): string {
+  return `Most files had vanished or changed before this point, and nobody had confirmed that. For the earlier state, give --at "${utcText(sinceSeconds)} UTC".`;
+}
+
 /** It names no file either. */
 export function massChangeText(
   { name, mass_change: change }: Pick<BackupReport, 'name' | 'mass_change'>,
   pool: string,
 ): string | undefined {
   if (change === undefined) return undefined;
-  const since = new Date(change.since * 1000).toISOString().slice(0, -5).replace('T', ' ');
+  const since = utcText(change.since);
   return (
     `About ${change.percent} % of the ${plural(change.files, 'file')} of backup "${name}" have vanished or changed ` +
     `since ${since} UTC. Its points and the earlier snapshots do not expire. Restore what you miss, ` +

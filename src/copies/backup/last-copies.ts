@@ -5,21 +5,22 @@
 import type { PointReport } from './results.js';
 import { isAmong } from './site.js';
 
-export type Holding = Pick<PointReport, 'point' | 'pool' | 'paths'>;
+export type Holding = Pick<PointReport, 'point' | 'pool' | 'paths' | 'unconfirmed_since'>;
 
 /**
- * Returns the points with a directory that no later intact point of the same pool holds.
+ * Returns the points with a directory that no later intact point of the same pool holds. A point after an unconfirmed
+ * change of most files does not count as intact.
  * @param points oldest first
  */
 export function lastCopies(points: readonly Holding[], damaged: readonly string[] = []): string[] {
   const heldByPool = new Map<PointReport['pool'], readonly string[]>();
   const found: string[] = [];
-  for (const { point, pool, paths = ['/'] } of points.toReversed()) {
+  for (const { point, pool, paths = ['/'], unconfirmed_since: since } of points.toReversed()) {
     const held = heldByPool.get(pool) ?? [];
     const others = paths.filter((path) => !isAmong(path, held));
     if (others.length === 0) continue;
     found.unshift(point);
-    if (!damaged.includes(point)) heldByPool.set(pool, [...held, ...others]);
+    if (since === undefined && !damaged.includes(point)) heldByPool.set(pool, [...held, ...others]);
   }
   return found;
 }

@@ -58,6 +58,8 @@ export const CHECKPOINT_MS = 60_000;
 export const CHUNK_WINDOW_BYTES = 4 * MiB;
 /** A file counts as rewritten once this share of it has arrived as data, with nothing kept before that. */
 export const REWRITTEN_SHARE = 1 / 64;
+/** A base that is older than the index is read once, when a transfer brings this share of its size as new chunks. */
+export const SCAN_SHARE = 0.01;
 /** The index leaves out a chunk in more pieces. */
 export const CHUNK_EXTENTS_MAX = 1024;
 /** The new entries that gather before they become a table, which are about 13,000. */

@@ -42,7 +42,7 @@ export function repositoryOptions(
   };
 }
 
-function reportOf({ number, state, source, paths, bytes, addedBytes, nodes }: Point): PointReport {
+function reportOf({ number, state, source, paths, bytes, addedBytes, nodes, unconfirmedSince }: Point): PointReport {
   return {
     point: String(number),
     state: state.id,
@@ -52,6 +52,7 @@ function reportOf({ number, state, source, paths, bytes, addedBytes, nodes }: Po
     files: nodes,
     pool: source,
     paths,
+    ...(unconfirmedSince !== undefined && { unconfirmed_since: unconfirmedSince }),
   };
 }
 
@@ -88,13 +89,14 @@ export class RepositoryDestination implements Destination {
     return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
   }
 
-  async incoming({ transfer, accounts, definitions, paths, evidence }: Delivery): Promise<Incoming<Delivered>> {
+  async incoming({ transfer, ...delivery }: Delivery): Promise<Incoming<Delivered>> {
     const { gauge } = this.options;
     const onScan = (done: number, total: number): void => {
+      if (done === total) return gauge.begin('sending');
       if (gauge.report().step !== 'checking') gauge.begin('checking');
       gauge.mirror({ done_bytes: done, total_bytes: total, fraction: done / total });
     };
-    const incoming = await this.repository.incoming(transfer, { accounts, definitions, paths, evidence, onScan });
+    const incoming = await this.repository.incoming(transfer, { ...delivery, onScan });
     return {
       position: incoming.position,
       copiesData: incoming.copiesData,
@@ -138,7 +140,7 @@ export class RepositoryDestination implements Destination {
     const staying = unneeded.filter(isLastCopy).map(({ number }) => String(number));
     if (staying.length > 0) {
       notes.push(
-        `More stays than --keep says, because ${lastCopiesText(staying)}, of another pool or of an earlier --path. ` +
+        `More stays than --keep says, because ${lastCopiesText(staying)}, such as those of another pool or of an earlier --path. ` +
           'Only "ostraka backup forget --last-copy" removes such a point.',
       );
     }

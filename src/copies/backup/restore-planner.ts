@@ -23,6 +23,7 @@ import { type Carried, parseDefinitions, stateAt } from './carried-definitions.j
 import { type Definer, RestoredDefinitions } from './restored-definitions.js';
 import { shown, type Site, stored } from './site.js';
 import type { Download } from './destination.js';
+import { unconfirmedText } from './damage-text.js';
 import { barriersInBackup, originOf } from './point-paths.js';
 
 /** A report has room for this many notes. */
@@ -114,6 +115,8 @@ export class RestorePlanner {
     const hasOriginals = await this.#hasOriginals();
     const isBeside = isCopy && hasOriginals && !this.#isInPlace;
     const original = isBeside ? await this.#original() : 0;
+    const since = this.#carried?.unconfirmedSince;
+    if (since !== undefined) this.#note(unconfirmedText(since));
     const blocks = this.#carried?.blocksPublicAccess === true && site.blocksPublicAccess?.() !== true;
     if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
       this.#note("The copies count against their owners' quotas until you delete them.");

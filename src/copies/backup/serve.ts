@@ -381,7 +381,12 @@ export class ServedSession {
     for (const { snapshot } of received) {
       const carried = parseDefinitions(await keptDefinitions(this.site, snapshot, path, false));
       if (carried === undefined) continue;
-      points.push({ point: snapshot.name, pool: carried.pool, paths: chosenPaths(carried).map(shown) });
+      points.push({
+        point: snapshot.name,
+        pool: carried.pool,
+        paths: chosenPaths(carried).map(shown),
+        unconfirmed_since: carried.unconfirmedSince,
+      });
     }
     return lastCopies(points).slice(0, LAST_COPIES_MAX);
   }

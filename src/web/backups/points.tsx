@@ -23,10 +23,11 @@ function columnsFor(ownPool: string | undefined): Column<PointReport>[] {
   return [
     {
       header: 'State of',
-      cell: ({ at, damaged, pool }) => (
+      cell: ({ at, damaged, pool, unconfirmed_since: since }) => (
         <div class="row">
           <strong class="nowrap">{formatTime(at)}</strong>
           {damaged === true && <Badge tone="danger">Damaged</Badge>}
+          {since !== undefined && <Badge tone="warning">Most files changed</Badge>}
           {typeof pool === 'string' && pool !== ownPool && <Badge tone="info">From another pool</Badge>}
         </div>
       ),

@@ -70,6 +70,34 @@ t.test('forget frees the space of a large backup at once', async (t) => {
   t.ok(bucket.bytes(largestOf(bucket)) < 100 * KiB);
 });
 
+/** The repository has room for one film, and a run with another one has failed. */
+async function overfilled(test: Test) {
+  const { world, nas, bucket } = await withStore(test);
+  bucket.capacityBytes = 500 * KiB;
+  await writeNoise(nas, 'film', 300 * KiB);
+  await nas.copy();
+  await nas.pool.namespace.unlink(ROOT, 'film', root);
+  await writeNoise(nas, 'other', 300 * KiB);
+  await test.rejects(nas.copy(), { code: 'ENOSPC' });
+  return { world, nas };
+}
+
+t.test('a run that did not fit is given up once the earlier files are back', async (t) => {
+  const { world, nas } = await overfilled(t);
+  await nas.pool.namespace.unlink(ROOT, 'other', root);
+  const film = await writeNoise(nas, 'film', 300 * KiB);
+  await nas.copy();
+  const { digest } = await restored(world);
+  t.equal(await digest('/film'), film);
+});
+
+t.test('a run that did not fit keeps no data of a forgotten point', async (t) => {
+  const { nas } = await overfilled(t);
+  await forget(nas, await numbersOf(nas), true);
+  await nas.copy();
+  t.same((await check(nas)).problems, []);
+});
+
 t.test('an empty pool with --expire-others expires nothing, and never the last copy', async (t) => {
   const { world, nas } = await withStore(t);
   await fill(nas, 12);
@@ -107,6 +135,18 @@ for (const address of [STORE, 'ssh://vault/tank/copy']) {
     t.match(await numbersOf(nas), { length: 2, 0: whole });
     await nas.define({ keep, included: undefined }, address);
     t.has(await nas.copy(), { expired_points: 2 });
+  });
+
+  t.test(`a replacement machine keeps the point before an unconfirmed change, at ${address}`, async (t) => {
+    const { world, nas } = await filled(t, 12, address);
+    const [before] = await numbersOf(nas);
+    await remove(nas, 12);
+    await nas.copy();
+    const next = await world.start('next');
+    await next.define({ keep, expiresOthers: true }, address);
+    await next.copy({ force: true });
+    await next.copy();
+    t.equal((await numbersOf(next))[0], before);
   });
 
   for (const losesBase of [false, true]) {

@@ -73,7 +73,7 @@ is 10 if the copy lacks files, which the command names.`,
     expired > 0 && `${plural(expired, 'older point')} expired`,
     repaired > 0 && `${plural(repaired, 'object')} repaired`,
   );
-  output.warnings(result.notes);
+  output.warnings(result.notes.map((note) => note.replaceAll(` POOL ${name}`, ` ${pool} ${name}`)));
   output.line(`Backup "${name}" has the state of ${formatTime(at)}: ${details.join(', ')}.`);
   reportGaps(output, pool, result);
   output.result({ pool, name, ...result });

@@ -91,6 +91,11 @@ async function pointsAt(session: Session, address: string, file: string | undefi
   });
 }
 
+function noteOf({ damaged, unconfirmed_since: since }: Partial<PointReport>): Cell {
+  if (damaged === true) return 'damaged';
+  return since === undefined ? null : 'most files changed';
+}
+
 function pointsOf(session: Session, name: string): Promise<PointReport[]> {
   return session.read((client) => allItems(0, (from) => client.request({ verb: 'backup-points', name, from })));
 }
@@ -118,7 +123,7 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   else if (name !== undefined) points = await pointsOf(session, name);
   else return printCopies(session, await session.ask({ verb: 'backup-list' }));
 
-  const row = ({ point, at, files, bytes, added_bytes: added, pool: source, paths, damaged }: PointReport): Cell[] => [
+  const row = ({ point, at, files, bytes, added_bytes: added, pool: source, paths, ...flaws }: PointReport): Cell[] => [
     point,
     formatTime(at),
     files,
@@ -126,7 +131,7 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
     formatSize(added),
     source && shortId(source),
     paths?.join(', '),
-    damaged === true ? 'damaged' : null,
+    noteOf(flaws),
   ];
   return output.list(
     points,

@@ -384,7 +384,7 @@ async function deleteSnapshot(output: Output, client: Client, name: string): Pro
   }
   if (last.base_of !== undefined) {
     output.warning(
-      `this was the base of backup "${last.base_of}". Its next run reads all files again, and over ssh sends them too.`,
+      `this was a base of backup "${last.base_of}". Its next run may read all files again, and over ssh send them too.`,
     );
   }
   return last;

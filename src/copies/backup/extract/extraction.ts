@@ -12,6 +12,7 @@ import { parseDefinitions } from '../carried-definitions.js';
 import type { PointChoice } from '../choose-point.js';
 import { reconnecting } from '../open-destination.js';
 import { partNotes } from '../part-record.js';
+import { unconfirmedText } from '../damage-text.js';
 import { barriersInBackup, spelledChoice } from '../point-paths.js';
 import { incompleteOf, type PointReport } from '../results.js';
 import { stored, type Work } from '../site.js';
@@ -125,6 +126,7 @@ class Extraction {
     const carried = parseDefinitions(download.definitions?.toString());
     const notes = carried?.cluster === undefined ? [] : partNotes(carried.cluster, stored([...carried.path, ...path]));
     for (const note of notes) this.#tally.note(note);
+    if (carried?.unconfirmedSince !== undefined) this.#tally.note(unconfirmedText(carried.unconfirmedSince));
     this.#hasBarriers = barriersInBackup(download, carried, path).length > 0;
     this.#outgoing = download.outgoing;
     return download.outgoing;

@@ -60,6 +60,8 @@ export interface Point {
   readonly path: string;
   /** The directories of the pool that it holds. */
   readonly paths: readonly string[];
+  /** When it was made, most files had changed since this time, and the operator had not confirmed that. */
+  readonly unconfirmedSince?: number | undefined;
   readonly finishedSeconds: number;
   /** The nodes of the tree, and the sum of their sizes. */
   readonly nodes: number;
@@ -80,10 +82,11 @@ export interface Evidence {
 export interface IncomingOptions {
   /** Without it, a transfer reads each pack before it reuses a part of it. */
   readonly evidence?: Evidence | undefined;
-  /** Is told while the newest point is read, to learn its chunks. */
+  /** Is told while a point is read to learn its chunks. The last call has equal numbers. */
   readonly onScan?: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /** The directories of the pool that the tree holds, if that is not all of the transfer's path. */
   readonly paths?: string[] | undefined;
+  readonly unconfirmedSince?: Point['unconfirmedSince'];
   /** Users, keys and policies, in any encoding. They are sealed like the files. */
   readonly accounts?: Buffer | undefined;
   /** Quotas, classes and the like, in any encoding. */

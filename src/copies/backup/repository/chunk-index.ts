@@ -40,6 +40,7 @@ async function* merged(sources: readonly (Pages | Iterator<Entry[], undefined>)[
 export class ChunkIndex {
   /** Pieces of this epoch have all their chunks in the index. The loss of a table begins a new one. */
   epoch: number;
+  lacksOldFiles: boolean;
   /** The number of entries in the tables that have become garbage. */
   replaced = 0;
   readonly #reader: TableReader;
@@ -58,12 +59,18 @@ export class ChunkIndex {
   ) {
     this.#reader = new TableReader(store.packs);
     this.epoch = saved?.epoch ?? run;
+    this.lacksOldFiles = saved?.lacksOldFiles ?? true;
     this.#tables = saved?.tables ?? [];
     this.#prunedCount = saved?.prunedCount;
   }
 
   get saved(): SavedIndex {
-    return { epoch: this.epoch, tables: this.#tables, prunedCount: this.#prunedCount ?? countOf(this.#tables) };
+    return {
+      epoch: this.epoch,
+      lacksOldFiles: this.lacksOldFiles,
+      tables: this.#tables,
+      prunedCount: this.#prunedCount ?? countOf(this.#tables),
+    };
   }
 
   /** `write` is due. */
@@ -105,6 +112,7 @@ export class ChunkIndex {
     this.#tables = this.#tables.filter((each) => each !== table);
     this.replaced += table.count;
     this.epoch = this.run;
+    this.lacksOldFiles = true;
   }
 
   async *#pagesOf(table: Table): Pages {

@@ -2,23 +2,26 @@
 import { assert } from '../../../base/assert.js';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import type { NodeId } from '../../../engine/namespace/api/tree-changes.js';
-import { REQUESTS_MAX } from '../limits.js';
+import { REQUESTS_MAX, SCAN_SHARE } from '../limits.js';
 import type { RepositoryDependencies } from './dependencies.js';
 import type { Tree } from './log.js';
 import { addExtent, type Extent, runOf } from './packs/pack-format.js';
 import type { PackWriter } from './packs/pack-writer.js';
 import { ACCOUNTS } from './rows.js';
+import type { IncomingOptions } from './api.js';
 import type { ChunkIndex } from './chunk-index.js';
 import type { Slice } from './chunks/cutter.js';
 import { PointScan } from './point-scan.js';
 import { type ReuseRules, UsableExtents } from './usable-extents.js';
 import type { Window } from './chunks/windows.js';
 
-export interface ChunkStoreOptions extends ReuseRules {
+export interface ChunkStoreOptions extends ReuseRules, Pick<IncomingOptions, 'onScan'> {
   /** The base, or without one the newest point. */
   readonly earlier: Tree | undefined;
   readonly hasBase: boolean;
+  /** These two are those of the checkpoint. */
   readonly scanned: NodeId | undefined;
+  readonly resumedBytes: number;
   /** Lets the transfer write the index during a scan. */
   readonly saveIfDue: () => Promise<void>;
 }
@@ -30,6 +33,7 @@ export class ChunkStore {
   /** The scan of the newest point continues with this file. */
   scanned: NodeId;
   #scannedEpoch: number;
+  #unknownBytes = 0;
   readonly #usable: UsableExtents;
 
   constructor(
@@ -43,25 +47,34 @@ export class ChunkStore {
     this.#usable = new UsableExtents(store, options);
   }
 
-  /** Without a base, any file of the newest point may arrive again. */
-  async scanNewest(onProgress?: (doneBytes: number, totalBytes: number) => void): Promise<void> {
-    const { earlier, hasBase, saveIfDue } = this.options;
-    if (hasBase || earlier === undefined) return;
+  /**
+   * Without a base, any file of the newest point may arrive again. With one, files that are older than the index may
+   * arrive under other names, which is worth a scan once much seems to be new. Returns false if no scan was due.
+   */
+  async scanIfDue(): Promise<boolean> {
+    const { earlier, hasBase, resumedBytes, onScan, saveIfDue } = this.options;
+    const { root = '', bytes: totalBytes = 0 } = earlier ?? {};
+    const isMuchNew = resumedBytes + this.#unknownBytes > SCAN_SHARE * totalBytes;
+    if (this.scanned === LAST_FILE || (hasBase && !(this.index.lacksOldFiles && isMuchNew))) return false;
+
     let doneBytes = 0;
-    const scan = new PointScan(this.store, this.index, earlier.root, (file, bytes) => {
+    const scan = new PointScan(this.store, this.index, root, (file, bytes) => {
       this.scanned = Math.max(this.scanned, file);
       doneBytes += bytes;
-      onProgress?.(doneBytes, earlier.bytes);
+      onScan?.(doneBytes, totalBytes);
       return saveIfDue();
     });
     await scan.add(this.scanned, LAST_FILE);
     await scan.finish();
     this.scanned = LAST_FILE;
+    this.index.lacksOldFiles = this.index.epoch !== this.#scannedEpoch;
+    if (doneBytes > 0) onScan?.(totalBytes, totalBytes);
+    return true;
   }
 
   async #scanRewritten(files: readonly NodeId[]): Promise<void> {
     const { earlier, saveIfDue } = this.options;
-    if (files.length === 0 || earlier === undefined) return;
+    if (files.length === 0 || this.scanned === LAST_FILE || earlier === undefined) return;
     const scan = new PointScan(this.store, this.index, earlier.root, saveIfDue);
     for (const file of files) await scan.add(file, file);
     await scan.finish();
@@ -75,9 +88,11 @@ export class ChunkStore {
     if (this.index.epoch !== this.#scannedEpoch) {
       this.#scannedEpoch = this.index.epoch;
       this.scanned = FIRST_FILE;
-      await this.scanNewest();
       return this.lookUp(window);
     }
+    for (const { id = '', bytes } of chunks) this.#unknownBytes += found.has(id) ? 0 : bytes;
+    const hasScanned = await this.scanIfDue();
+    if (hasScanned) return this.lookUp({ ...window, rewritten: [] });
 
     const listed = chunks.filter(({ id = '' }) => found.has(id));
     await inParallel(listed, REQUESTS_MAX, async (chunk) => {

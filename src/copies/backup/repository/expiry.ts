@@ -36,6 +36,13 @@ export async function stateAfterSweep(store: RepositoryDependencies): Promise<Lo
   return store.log.load();
 }
 
+/** Returns the checkpoint, unless its base has been removed. */
+function resumable({ head, points, damaged }: LogState): LogRecord['checkpoint'] {
+  const { baseRoot = '' } = head?.checkpoint ?? {};
+  const hasBase = baseRoot === '' || [...points.values()].some(({ tree }) => tree.root === baseRoot);
+  return hasBase || damaged.length > 0 ? head?.checkpoint : undefined;
+}
+
 export class Expiry {
   readonly #result = {
     removedPoints: 0,
@@ -66,7 +73,7 @@ export class Expiry {
     const sweep = this.isThorough ? 'thorough' : 'routine';
     if (state.head?.sweep !== sweep) {
       const noted = state.last + 1;
-      const isEmpty = state.points.size === 0 && state.head?.checkpoint === undefined;
+      const isEmpty = state.points.size === 0 && resumable(state) === undefined;
       const isNoted = await this.#appendNote(state, { sweep, chunks: isEmpty ? undefined : state.head?.chunks });
       if (isNoted) state = await this.#load();
       // A transfer that has begun since may use what this sweep would free.
@@ -106,7 +113,8 @@ export class Expiry {
    * full.
    */
   async #appendNote(state: LogState, changed: Partial<LogRecord>): Promise<boolean> {
-    const { checkpoint, garbage = 'none', sweptSeconds = 0, chunks, sweep } = state.head ?? {};
+    const { garbage = 'none', sweptSeconds = 0, chunks, sweep } = state.head ?? {};
+    const checkpoint = resumable(state);
     const record = {
       checkpoint: checkpoint && { ...checkpoint, run: undefined },
       points: expectedPoints(state),

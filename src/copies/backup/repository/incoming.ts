@@ -109,6 +109,8 @@ export class StoreIncoming implements Incoming<Point> {
       scanned,
       hasBase: baseRoot !== '',
       suspects: new Set(options.evidence?.suspects),
+      resumedBytes: begun.checkpoint.addedBytes,
+      onScan: options.onScan,
       saveIfDue: () => this.#saveIfDue(),
     });
     // A restore or deduplication shares other ranges than before, and the data between them would match no chunk.
@@ -127,7 +129,7 @@ export class StoreIncoming implements Incoming<Point> {
   prepare(roots: readonly NodeRef[]): Promise<void> {
     return this.#step(async () => {
       await this.#index.prune(this.#treePacks, roots);
-      await this.#chunks.scanNewest(this.options.onScan);
+      await this.#chunks.scanIfDue();
     });
   }
 
@@ -435,6 +437,7 @@ export class StoreIncoming implements Incoming<Point> {
       addedBytes: this.#addedBytes,
       hasAccounts: accounts !== undefined,
       paths: this.options.paths,
+      unconfirmedSince: this.options.unconfirmedSince,
       retainedUntilSeconds,
     };
     // Each merge after the first has replaced nodes that no point needs.

@@ -33,6 +33,7 @@ const manifestSchema = v.object({
   addedBytes: whole,
   hasAccounts: flag,
   paths: v.optional(v.array(text)),
+  unconfirmedSince: v.optional(whole),
   /** Object Lock retains the header and all packs of the point at least until then. */
   retainedUntilSeconds: whole,
 });
@@ -60,6 +61,8 @@ const indexSchema = v.object({
   tables: v.array(v.object({ count: whole, directory: extentSchema, extents: v.array(extentSchema) })),
   /** The number of entries that the last pruning has left. */
   prunedCount: whole,
+  /** In this epoch, no scan has yet read the files that are older than it. */
+  lacksOldFiles: v.optional(flag),
 });
 export type SavedIndex = v.InferOutput<typeof indexSchema>;
 

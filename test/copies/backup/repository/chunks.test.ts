@@ -139,6 +139,7 @@ t.test('chunks that the index lacks are learned from the repository', async (t) 
   await dropIndex(old);
   await expect(old.copy(), undefined, whole(LARGE), LARGE, 'no index and no base');
   await expect(old.copy(), 'one', [locateTop(), node(2, 'a', LARGE.length, 1, 2), ...data(LARGE)], LARGE, 'no index');
+  await expect(old.copy(), 'one', [locateTop(), unlink(2, 'a'), ...file(3, 'a', LARGE)], LARGE, 'under another id');
 
   const patched = Buffer.from(LARGE).fill(1, MiB, MiB + 10);
   await send(
