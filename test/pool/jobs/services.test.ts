@@ -158,11 +158,13 @@ t.test('the collector: a disk that frees nothing, and an index that cannot be re
   }
   const scan = rig.index.scan.bind(rig.index);
   rig.index.scan = () => Promise.reject(new OperatingError('EIO', 'the index cannot be read'));
+  // The repacker runs on the rig's clock, so it may meet the fault too.
+  const failing = () => rig.namespace.tasks.failing().filter(({ service }) => service !== 'reclaiming unused space');
   await pass(2000);
-  test.match(rig.namespace.tasks.failing(), [{ service: 'collection of freed space', error: { code: 'EIO' } }]);
+  test.match(failing(), [{ service: 'collection of freed space', error: { code: 'EIO' } }]);
   rig.index.scan = scan;
   await pass(10_000);
-  test.same(rig.namespace.tasks.failing(), []);
+  test.same(failing(), []);
 });
 
 t.test('compaction: a segment that cannot be read stops it on that disk, and it is said', async (test) => {

@@ -7,6 +7,9 @@ import { unbundledProgram, TestPool, type Teardown } from '../pool.js';
 import { run, type RunResult } from '../run.js';
 import { escapeRegExp } from './shape.js';
 
+const preload = new URL('./without-progress.js', import.meta.url);
+export const commandWithoutProgress = [process.execPath, `--import=${preload.href}`, unbundledProgram];
+
 /** The manual's paths below these directories lead into the test's directory. */
 const PRIVATE_DIRECTORIES = ['/mnt/', '/srv/', '/root/'];
 const COMMAND_MS_MAX = 600_000;
@@ -121,8 +124,7 @@ export class Machine {
   }
 
   async #installCommand(): Promise<void> {
-    const preload = new URL('./without-progress.js', import.meta.url);
-    const command = [process.execPath, `--import=${preload.href}`, unbundledProgram].map(shellWord).join(' ');
+    const command = commandWithoutProgress.map(shellWord).join(' ');
     const folder = join(this.pool.root, 'bin');
     await mkdir(folder, { recursive: true });
     await writeFile(join(folder, 'ostraka'), `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });

@@ -29,6 +29,8 @@ export interface SshdOptions {
   readonly address?: string;
   /** The command that runs a program where the server lives, such as `ip netns exec NAME`. It must not fork. */
   readonly prefix?: readonly string[];
+  /** What a session runs as `ostraka`. */
+  readonly ostraka?: readonly string[];
 }
 
 /**
@@ -61,7 +63,7 @@ export class TestSshd {
   static async start(
     t: Teardown,
     receiver: NodeJS.ProcessEnv,
-    { address = '127.0.0.1', prefix = [] }: SshdOptions = {},
+    { address = '127.0.0.1', prefix = [], ostraka = [process.execPath, mainProgram] }: SshdOptions = {},
   ): Promise<TestSshd> {
     const folder = await mkdtemp(join(tmpdir(), 'ostraka-sshd-'));
     leaveNothing(folder);
@@ -88,7 +90,7 @@ export class TestSshd {
     await write(
       at('server', 'ostraka'),
       '#!/bin/sh',
-      `exec nsenter --mount --target ${process.pid} ${shellWord(process.execPath)} ${shellWord(mainProgram)} "$@"`,
+      `exec nsenter --mount --target ${process.pid} ${ostraka.map(shellWord).join(' ')} "$@"`,
     );
     const variables = Object.entries(receiver).flatMap(([name, value]) =>
       /^OSTRAKA_\w+_DIR$/.test(name) ? [`${name}=${value}`] : [],
