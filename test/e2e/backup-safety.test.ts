@@ -29,7 +29,7 @@ await t.test('the doctor examines the paths and the key file', async (t) => {
 
 await t.test('the base is marked', async (t) => {
   t.match(await ostraka('snapshot list POOL'), { stdout: /backup usb \(base\)/ });
-  t.match(await ostraka(`snapshot delete POOL ${base}`), { code: 0, stderr: /the base of backup "usb"/ });
+  t.match(await ostraka(`snapshot delete POOL ${base}`), { code: 0, stderr: /a base of backup "usb"/ });
 });
 
 await t.test('a directory vanishes with most files', async (t) => {

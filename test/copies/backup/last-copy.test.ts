@@ -71,7 +71,7 @@ t.test('forget frees the space of a large backup at once', async (t) => {
 });
 
 /** The repository has room for one film, and a run with another one has failed. */
-async function overfilled(test: Test) {
+async function overfilled(test: Test & Pick<typeof t, 'rejects'>) {
   const { world, nas, bucket } = await withStore(test);
   bucket.capacityBytes = 500 * KiB;
   await writeNoise(nas, 'film', 300 * KiB);

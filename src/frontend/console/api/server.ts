@@ -52,8 +52,7 @@ export interface ConsoleBackend {
    * @throws S3Error
    */
   readonly forward?:
-    | ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>)
-    | undefined;
+    ((request: SiteRequest, signer: Signer, target: RequestUri) => Promise<S3Response | undefined>) | undefined;
   /** Opens files of a point in one of the pool's backups. The caller must close the result. */
   openBackup(selection: BackupSelection): Promise<ArchiveSource>;
   /** Resolves when the line is durable. */

@@ -10,7 +10,7 @@ import { Objects } from '../../../../src/copies/backup/repository/packs/objects.
 import { packPrefix } from '../../../../src/copies/backup/repository/packs/pack-format.js';
 import { Sealer } from '../../../../src/copies/backup/repository/packs/sealer.js';
 import { systemRandom } from '../../../../src/base/async/clock.js';
-import { MemoryBucket } from './memory-bucket.js';
+import type { MemoryBucket } from './memory-bucket.js';
 import {
   data,
   digestOf,

@@ -112,7 +112,10 @@ export async function writeTable(
   for await (const entries of sorted) {
     count += entries.length;
     for (const entry of entries) waiting.push(entry);
-    while (waiting.length >= SECTION_CHUNKS) await writeSection(waiting.splice(0, SECTION_CHUNKS));
+    while (waiting.length >= SECTION_CHUNKS) {
+      const section = waiting.splice(0, SECTION_CHUNKS);
+      await writeSection(section);
+    }
   }
   if (waiting.length > 0) await writeSection(waiting);
   if (count === 0) return undefined;
