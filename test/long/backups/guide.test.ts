@@ -73,6 +73,8 @@ t.test(
 
     const { text } = await readSource('docs/guides/backups.md');
     const [, forced = ''] = /^restrict,command="(.*)"/m.exec(text) ?? [];
+    // The schedule would repeat the run that is refused below, and expire a point while it is searched.
+    await nas.ostraka(['backup', 'set', 'photos', 'vault', '--every', 'off']);
     await vaultSshd.authorise(forced);
     await writeFile(nas.at('later'), 'later');
     t.match(await nas.json(['backup', 'run', 'photos', 'vault']), { is_full: false }, 'the forced command takes a run');
