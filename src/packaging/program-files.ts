@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { LOADER_OPTIONS } from '../base/entry-points.js';
 import { packageRoot, packageVersion } from '../base/package-root.js';
-import { HEAP_OPTION, heapOption } from '../pool/config/memory.js';
+import { heapOptions, isHeapOption } from '../pool/config/memory.js';
 import { daemonCommand } from '../pool/process/launch.js';
 import { addLibraries, copyrightPath, type Libraries } from './libraries.js';
 import { BUNDLE_NOTICES, noticeAt, sqliteNotices } from './licences.js';
@@ -24,18 +24,19 @@ export interface ProgramFiles extends Libraries {
  * The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the
  * environment names.
  */
-const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/bundle/heap-option.js" || echo ${heapOption(0)})`;
+const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/bundle/heap-option.js" || echo ${heapOptions(0).join(' ')})`;
 
 /**
  * Returns a script that runs Node with these arguments. It resolves its own path once, so that all files come from one
  * version. A shell would run an empty Node as a script that succeeds.
  */
 function launcher(args: readonly string[]): string {
+  const words = args.map((word) => (word === HEAP_AT_START ? word : `"${word}"`));
   return `#!/bin/sh
 root=$(command -p readlink -ev -- "$0") || exit
 root=\${root%/*}
 [ -s "$root/node" ] || { echo "ostraka: $root is incomplete. Install it again." >&2; exit 1; }
-exec "$root/node" ${args.map((word) => `"${word}"`).join(' ')} "$@"
+exec "$root/node" ${words.join(' ')} "$@"
 `;
 }
 
@@ -49,7 +50,7 @@ async function addScripts(tree: Tree): Promise<void> {
   // During a downgrade, /usr/bin/ostraka of 0.4.0 or earlier runs this file.
   await tree.write('dist/src/cli/main.js', "import '../../bundle/ostraka.js';\n");
   const options = daemonCommand().slice(1, -1);
-  const fixedOptions = options.filter((word) => !word.startsWith(HEAP_OPTION) && !LOADER_OPTIONS.includes(word));
+  const fixedOptions = options.filter((word) => !isHeapOption(word) && !LOADER_OPTIONS.includes(word));
   await tree.write('daemon', launcher([HEAP_AT_START, ...fixedOptions, '$root/dist/bundle/daemon.js']), 0o755);
 }
 

@@ -13,6 +13,12 @@ import type { CachePlan } from './settings.js';
 const HEAP_BYTES_MIN = 176 * MiB;
 /** This is enough for the largest `upload-memory`. */
 const HEAP_BYTES_MAX = 32 * GiB;
+/**
+ * The young generation takes up to three times this. A small one promotes the objects of requests that are still in
+ * progress, and their buffers then wait for a collection of the whole heap.
+ */
+const SEMI_SPACE_BYTES_MIN = 2 * MiB;
+const SEMI_SPACE_BYTES_MAX = 16 * MiB;
 /** What a busy daemon and the kernel need besides the two caches. */
 const OTHER_BYTES = 384 * MiB;
 /**
@@ -77,14 +83,16 @@ function within(bytes: number, least: number, most = Infinity): number {
 export const workersWithin = (memoryBytes: number): number =>
   Math.max(1, Math.floor((memoryBytes - OTHER_BYTES) / WORKER_BYTES));
 
-export const HEAP_OPTION = '--max-old-space-size=';
+export const isHeapOption = (word: string): boolean => /^--max-(old|semi)-space-size=/.test(word);
 
 /**
- * Returns V8's option for the limit of the heap. The heap takes only what it needs, so several processes may have the
- * same limit.
+ * Returns V8's options for the limits of the heap. The heap takes only what it needs, so several processes may have the
+ * same limits.
  */
-export function heapOption(memoryBytes: number): string {
-  return `${HEAP_OPTION}${within(memoryBytes / 4, HEAP_BYTES_MIN, HEAP_BYTES_MAX) / MiB}`;
+export function heapOptions(memoryBytes: number): string[] {
+  const oldBytes = within(memoryBytes / 4, HEAP_BYTES_MIN, HEAP_BYTES_MAX);
+  const youngBytes = within(memoryBytes / 256, SEMI_SPACE_BYTES_MIN, SEMI_SPACE_BYTES_MAX);
+  return [`--max-old-space-size=${oldBytes / MiB}`, `--max-semi-space-size=${youngBytes / MiB}`];
 }
 
 /**

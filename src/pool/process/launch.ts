@@ -22,27 +22,20 @@ import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { settleState } from '../config/state-on-disks.js';
 import { errorSchema, errorFrom } from './error-message.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR, KEY_NAME } from './key-descriptor.js';
-import { ownHeapOption } from './own-memory.js';
+import { ownHeapOptions } from './own-memory.js';
 import { serviceManagerOf } from './service-manager.js';
 import { environmentWords, takeoverOf, storedDescriptor } from './takeover.js';
 
 /**
  * V8's heap settings:
- *  - config/memory.ts chooses the old-space limit. V8 runs a blocking collection when external memory grows by half of
- *    it.
- *  - The young generation holds the garbage of a few hundred requests, and its pages stay resident. With 1 MiB it was
- *    collected so often that many objects were promoted.
- *  - It is collected only when it is full, and on the main thread. Waking other threads for a millisecond of work costs
- *    as much as the work.
+ *  - config/memory.ts chooses the limits. V8 runs a blocking collection when external memory grows by half of the old
+ *    space's.
+ *  - The young generation is collected only when it is full, and on the main thread. Waking other threads for a
+ *    millisecond of work costs as much as the work.
  *  - With the default growth, the whole heap is marked whenever it and the buffers grow by about 8 MiB, which is every
  *    800 small files.
  */
-const HEAP_FLAGS = [
-  '--max-semi-space-size=2',
-  '--heap-growing-percent=60',
-  '--no-minor-gc-task',
-  '--no-parallel-scavenge',
-];
+const HEAP_FLAGS = ['--heap-growing-percent=60', '--no-minor-gc-task', '--no-parallel-scavenge'];
 
 /**
  * These flags keep compiled code across idle periods, so that the first request after a pause does not wait for the
@@ -179,7 +172,14 @@ export function daemonEnvironment(): NodeJS.ProcessEnv {
 
 /** Returns the command that starts a daemon of this installation: program, V8 options and main module. */
 export function daemonCommand(entry: EntryPoint = 'daemon'): string[] {
-  return [process.execPath, ownHeapOption(), ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, ...LOADER_OPTIONS, entryPath(entry)];
+  return [
+    process.execPath,
+    ...ownHeapOptions(),
+    ...HEAP_FLAGS,
+    ...KEEP_CODE_FLAGS,
+    ...LOADER_OPTIONS,
+    entryPath(entry),
+  ];
 }
 
 /**

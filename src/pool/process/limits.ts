@@ -1,5 +1,5 @@
 /** The limits of a daemon's process, each with the reason for its size. */
-import { MiB } from '../../base/limits.js';
+import { GiB, MiB } from '../../base/limits.js';
 
 /** How often the daemon checks whether unused buffers have piled up. */
 export const MEMORY_CHECK_INTERVAL_MS = 250;
@@ -14,6 +14,8 @@ export const MEMORY_GARBAGE_BYTES_MAX = 10 * MiB;
  * long.
  */
 export const CLUSTER_GARBAGE_BYTES_MAX = 56 * MiB;
+/** With this much memory, every process has the larger limit. */
+export const AMPLE_MEMORY_BYTES = 2 * GiB;
 
 /** The number of watchdog pings in each watchdog period. All but one of them may be late. */
 export const SIGNS_OF_LIFE_PER_LIMIT = 4;

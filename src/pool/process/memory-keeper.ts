@@ -9,7 +9,13 @@ import { isDescriptorShortage } from '../../base/async/descriptors.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { MEMORY_CHECK_INTERVAL_MS, MEMORY_GARBAGE_BYTES_MAX } from './limits.js';
+import {
+  AMPLE_MEMORY_BYTES,
+  CLUSTER_GARBAGE_BYTES_MAX,
+  MEMORY_CHECK_INTERVAL_MS,
+  MEMORY_GARBAGE_BYTES_MAX,
+} from './limits.js';
+import { ownMemoryBytes } from './own-memory.js';
 
 /** V8's soft limit for external memory, at which it starts a collection. */
 const EXTERNAL_BYTES_LIMIT = 64 * MiB;
@@ -69,7 +75,7 @@ const ownMemory: ProcessMemory = {
 /** Starts watching the memory. Returns the function that stops it. */
 export function keepMemory(
   clock: Clock,
-  garbageBytes = MEMORY_GARBAGE_BYTES_MAX,
+  garbageBytes = ownMemoryBytes() < AMPLE_MEMORY_BYTES ? MEMORY_GARBAGE_BYTES_MAX : CLUSTER_GARBAGE_BYTES_MAX,
   memory: ProcessMemory = ownMemory,
 ): Cancel {
   const cancels = [watchBuffers(clock, garbageBytes, memory), restWhenQuiet(clock, memory)];

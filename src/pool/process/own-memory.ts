@@ -1,13 +1,13 @@
 /** Applies config/memory.ts to this process, and to the daemons and workers that it starts. */
 import { getHeapStatistics } from 'node:v8';
-import { allowedMemoryBytes, HEAP_OPTION, heapOption, planCaches, systemMemoryBytes } from '../config/memory.js';
+import { allowedMemoryBytes, heapOptions, planCaches, systemMemoryBytes } from '../config/memory.js';
 import type { CachePlan } from '../config/settings.js';
 
 const systemBytes = await systemMemoryBytes();
 
 export const ownMemoryBytes = (): number => allowedMemoryBytes(systemBytes);
 
-export const ownHeapOption = (): string => heapOption(ownMemoryBytes());
+export const ownHeapOptions = (): string[] => heapOptions(ownMemoryBytes());
 
 export const ownCaches = (): CachePlan => planCaches(ownMemoryBytes(), getHeapStatistics().heap_size_limit);
 
@@ -16,6 +16,7 @@ export const ownCaches = (): CachePlan => planCaches(ownMemoryBytes(), getHeapSt
  * its start.
  */
 export async function withOwnHeap(command: readonly string[]): Promise<string[]> {
-  const option = heapOption(allowedMemoryBytes(await systemMemoryBytes()));
-  return command.map((word) => (word.startsWith(HEAP_OPTION) ? option : word));
+  const options = heapOptions(allowedMemoryBytes(await systemMemoryBytes()));
+  const nameOf = (word: string): string | undefined => word.split('=')[0];
+  return command.map((word) => options.find((option) => nameOf(option) === nameOf(word)) ?? word);
 }

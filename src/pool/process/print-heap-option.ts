@@ -3,7 +3,7 @@
  * machine.
  */
 import { writeSync } from 'node:fs';
-import { allowedMemoryBytes, heapOption, systemMemoryBytes } from '../config/memory.js';
+import { allowedMemoryBytes, heapOptions, systemMemoryBytes } from '../config/memory.js';
 
 const allowedBytes = allowedMemoryBytes(await systemMemoryBytes());
-writeSync(1, heapOption(allowedBytes));
+writeSync(1, heapOptions(allowedBytes).join(' '));

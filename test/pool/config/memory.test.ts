@@ -3,7 +3,7 @@
  */
 import t from 'tap';
 import { GiB, MiB } from '../../../src/base/limits.js';
-import { allowedMemoryBytes, heapOption, planCaches, systemMemoryBytes } from '../../../src/pool/config/memory.js';
+import { allowedMemoryBytes, heapOptions, planCaches, systemMemoryBytes } from '../../../src/pool/config/memory.js';
 import { defaultSettings, settingsInForce } from '../../../src/pool/config/settings.js';
 
 const V2 = '30 20 0:26 / /cg rw - cgroup2 cgroup2 rw\n';
@@ -44,7 +44,10 @@ t.test('OSTRAKA_MEMORY only lowers the figure', async (t) => {
 
 t.test('the heap and the caches follow the memory', async (t) => {
   const largest = { readCacheBytes: 16 * GiB, uploadMemoryBytes: 16 * GiB };
-  t.same([512e6, 16 * GiB].map(heapOption), ['--max-old-space-size=176', '--max-old-space-size=4096']);
+  t.same([512e6, 16 * GiB].map(heapOptions), [
+    ['--max-old-space-size=176', '--max-semi-space-size=2'],
+    ['--max-old-space-size=4096', '--max-semi-space-size=16'],
+  ]);
   t.same(settingsInForce({}, planCaches(512e6, 176 * MiB)), defaultSettings);
   t.has(settingsInForce({}, planCaches(16 * GiB, 4 * GiB)), {
     readCacheBytes: 512 * MiB,
