@@ -466,6 +466,7 @@ void define(napi_env env, napi_value exports) {
       method<setEntryTimes>("setEntryTimes"),
       method<setEntryXattr>("setEntryXattr"),
       method<lockDescriptor>("lockDescriptor"),
+      method<syncFileSystem>("syncFileSystem"),
       {"busyWord", nullptr, nullptr, nullptr, nullptr, word, napi_enumerable, nullptr},
   };
   check(napi_define_properties(env, exports, std::size(properties), properties));

@@ -132,4 +132,6 @@ napi_value lockDescriptor(const Arguments& args, Environment&) {
   return statusOf(args, flock(intAt(args, 0), LOCK_EX | LOCK_NB));
 }
 
+napi_value syncFileSystem(const Arguments& args, Environment&) { return statusOf(args, syncfs(intAt(args, 0))); }
+
 }  // namespace ostraka

@@ -18,6 +18,7 @@ napi_value setEntryMode(const Arguments& args, Environment&);
 napi_value setEntryTimes(const Arguments& args, Environment&);
 napi_value setEntryXattr(const Arguments& args, Environment&);
 napi_value lockDescriptor(const Arguments& args, Environment&);
+napi_value syncFileSystem(const Arguments& args, Environment&);
 
 }  // namespace ostraka
 

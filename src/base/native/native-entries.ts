@@ -29,4 +29,6 @@ export interface NativeEntries {
   setEntryXattr(fd: number, name: string, key: string, value: Uint8Array): number;
   /** Takes an exclusive lock until the descriptor is closed. It fails with EAGAIN if another one holds it. */
   lockDescriptor(fd: number): number;
+  /** Since Linux 5.8, it also reports the writes that have failed since the descriptor was opened. */
+  syncFileSystem(fd: number): number;
 }

@@ -1,5 +1,4 @@
 /** Restores a point, or some paths of it, into an ordinary directory. It needs no pool. */
-import { readFile } from 'node:fs/promises';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
 import type { Outgoing } from '../../../engine/namespace/api/mirrors.js';
@@ -37,12 +36,6 @@ export interface ExtractResult extends Totals {
   readonly to: string;
   readonly point: string;
   readonly state_at: number;
-}
-
-/** The files are not synced, so those that were written before the machine's last start prove nothing. */
-async function identityOf({ transfer }: Outgoing): Promise<string> {
-  const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8');
-  return `${transfer.target.id} ${boot.trim()}`;
 }
 
 /** Collects the first changes of a tree, which describe its top. */
@@ -97,7 +90,7 @@ class Extraction {
     const point = await this.reader.open(this.#report === undefined ? choice : { point: this.#report.point });
     this.#report = point.report;
     const outgoing = await this.#download(point);
-    const identity = await identityOf(outgoing);
+    const identity = outgoing.transfer.target.id;
     const target = this.#target ?? (await this.#openTarget(identity));
     if (identity !== this.#identity) refuse('ESTALE', 'the backup has changed while the connection was broken');
 
@@ -112,11 +105,13 @@ class Extraction {
       );
       this.#writer?.finish();
       this.#noteDamage(point, outgoing);
+      await target.sync();
       await target.markReady(identity);
     }
     await this.#guard(target);
     this.work.gauge.begin('publishing');
     await target.publish(this.#topReader.top);
+    await target.sync();
     return { to, point: point.report.point, state_at: point.report.at, ...this.#tally.totals };
   }
 

@@ -164,7 +164,14 @@ export class Target {
     return true;
   }
 
-  /** The files are worth having also if the disk has no room for this. */
+  /** A FUSE file system gets only the second call. */
+  async sync(): Promise<void> {
+    const status = nativeIo().syncFileSystem(this.handle.fd);
+    if (status < 0) refuse('EIO', `the disk of ${this.path} has not stored the files: ${describeStatus(status)}`);
+    await this.handle.sync().catch(ignoreCodes('EINVAL'));
+  }
+
+  /** Follows `sync`. The files are worth having also if the disk has no room for this record. */
   async markReady(identity: string): Promise<void> {
     const record = JSON.stringify({ identity, totals: this.tally.totals });
     await writeFile(`${pathOf(this.#staging)}/ready`, record, { flag: 'wx' }).catch(ignoreFailure);

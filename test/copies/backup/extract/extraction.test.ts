@@ -212,6 +212,19 @@ t.test('an interrupted extraction shows nothing, and is completed by the next', 
   }
 });
 
+t.test('the files outlast a power cut', asRoot, async (t) => {
+  const root = await scratch(t);
+  const inRoot = (script: string) => run('sh', ['-ec', script], { cwd: root });
+  await inRoot('truncate -s 16M disk; mkfs.ext4 -q disk; mkdir mounted; mount -o loop disk mounted');
+  try {
+    await extracted(readerOf(await backupOf([top(), ...file(2, 'a', TEXT)])), join(root, 'mounted/out'));
+    await inRoot('cp disk cut; umount mounted; mount -o loop cut mounted');
+    t.same(await readFile(join(root, 'mounted/out/a')), TEXT);
+  } finally {
+    await inRoot('umount mounted');
+  }
+});
+
 t.test('one extraction at a time', async (t) => {
   const to = await scratch(t);
   const other = await Target.open(to, new Tally(() => undefined));
