@@ -44,14 +44,15 @@ groups:
           description: 'Reconnect or replace the missing disks now.'
       - alert: OstrakaDiskOffline
         expr: >-
-          (ostraka_disk_state{state="offline"} == 1 unless ignoring (state) ostraka_disk_taken_offline == 1)
-          * on (instance, pool, disk) group_left (path, serial) ostraka_disk_info
+          (ostraka_disk_state{state="offline"} == 1 unless ignoring (state) ostraka_disk_taken_offline == 1) * on
+          (instance, pool, disk) group_left (path, serial) ostraka_disk_info
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: 'Disk {{ $labels.disk }} of pool {{ $labels.pool }} is offline.'
-          description: 'Reconnect or replace {{ $labels.path }}{{ with $labels.serial }} (serial number {{ . }}){{ end }}.'
+          description:
+            'Reconnect or replace {{ $labels.path }}{{ with $labels.serial }} (serial number {{ . }}){{ end }}.'
       - alert: OstrakaDiskSmartFailing
         expr: (ostraka_disk_smart_failing == 1) * on (instance, pool, disk) group_left (path, serial) ostraka_disk_info
         labels:
@@ -114,7 +115,9 @@ groups:
           summary: 'Pool {{ $labels.pool }} has had no successful scrub for {{ $value | humanizeDuration }}.'
           description: 'Run "ostraka scrub {{ $labels.pool }}".'
       - alert: OstrakaNeverScrubbed
-        expr: ostraka_job_last_success_timestamp_seconds{kind="scrub"} == 0 and ignoring (kind) ostraka_open_seconds > 40 * 86400
+        expr:
+          ostraka_job_last_success_timestamp_seconds{kind="scrub"} == 0 and ignoring (kind) ostraka_open_seconds > 40 *
+          86400
         labels:
           severity: warning
         annotations:
@@ -141,7 +144,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Most files of backup {{ $labels.backup }} of pool {{ $labels.pool }} have vanished or changed.'
-          description: 'Restore what you miss, and then run "ostraka backup confirm".'
+          description: 'Restore what you miss, run the backup, and then run "ostraka backup confirm".'
       - alert: OstrakaBackupFailed
         expr: ostraka_backup_failed == 1
         for: 15m
@@ -167,8 +170,8 @@ groups:
           description: "The daemon's log has the cause."
       - alert: OstrakaS3Errors
         expr: >-
-          sum without (status) (rate(ostraka_s3_responses_total{status="5xx"}[5m]))
-          / sum without (status) (rate(ostraka_s3_responses_total[5m])) > 0.05
+          sum without (status) (rate(ostraka_s3_responses_total{status="5xx"}[5m])) / sum without (status)
+          (rate(ostraka_s3_responses_total[5m])) > 0.05
         for: 10m
         labels:
           severity: warning

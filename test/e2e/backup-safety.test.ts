@@ -40,7 +40,7 @@ await t.test('a directory vanishes with most files', async (t) => {
   const { stdout } = await ostraka('backup list POOL usb');
   const [, point] = /^(\d+) .* \/photos, \/taxes /m.exec(stdout) ?? [];
   t.match(await ostraka(`backup forget POOL usb ${point} --yes`), { stderr: /nothing was removed/ });
-  t.match(await ostraka(`backup forget POOL usb ${point} --yes --last-copy`), { stdout: /Removed 1 point/ });
+  t.match(await ostraka(`backup forget POOL usb ${point} ${point} --yes --last-copy`), { stdout: /Removed 1 point/ });
 });
 
 await t.test('the time of day, and a disk that may be away', async (t) => {

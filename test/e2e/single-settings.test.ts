@@ -261,6 +261,7 @@ await t.test('a backup excludes what was named', async (t) => {
     exclude: { length: 4 },
     warnings: [/"src\/a" matches nothing/, /has no effect/],
   });
+  t.match(await pool.ostraka(['backup', 'sheet', pool.name, 'work']), { stdout: '# The backup excludes "*.tmp"' });
   await ostraka('backup run POOL work');
   await ostraka('backup restore POOL --from work --into lean');
   t.same(await filesIn('lean'), ['cache', 'cache/CACHEDIR.TAG', 'src', 'src/a']);

@@ -137,7 +137,7 @@ export class BackupRun {
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
     }
     for (const { message } of risks) this.#notes.add(message);
-    const massChange = massChangeText({ name: backup.name, mass_change: backup.massChange?.report }, 'POOL');
+    const massChange = this.#massChangeText;
     if (massChange !== undefined) this.#notes.add(massChange);
 
     const gaps: string[] = [];
@@ -341,6 +341,7 @@ export class BackupRun {
         this.#hasLeftovers = false;
         return this.#send(snapshot, base);
       }
+      if (error.code === 'ENOSPC') this.#refuseIfHeld(error);
       // The destination has published the state, and only its answer was lost.
       if (error.code !== 'EALREADY') throw error;
     }
@@ -369,6 +370,17 @@ export class BackupRun {
     }
     await this.#expire(delivery);
     return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
+  }
+
+  /** The usual advice for a full destination would give up the points from before a mass change. */
+  #refuseIfHeld({ code, message }: OperatingError): void {
+    const hint = this.#massChangeText;
+    if (hint !== undefined) refuse(code, `${message}, after most files have changed`, hint);
+  }
+
+  get #massChangeText(): string | undefined {
+    const { name, massChange } = this.backup;
+    return massChangeText({ name, mass_change: massChange?.report }, 'POOL');
   }
 
   /** Whether earlier points may have files that must not expire with them. */

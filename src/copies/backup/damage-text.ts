@@ -36,7 +36,7 @@ export function massChangeText(
   return (
     `About ${change.percent} % of the ${plural(change.files, 'file')} of backup "${name}" have vanished or changed ` +
     `since ${since} UTC. Its points and the earlier snapshots do not expire. Restore what you miss, ` +
-    `and then run "ostraka backup confirm ${pool} ${name}".`
+    `run the backup, and then run "ostraka backup confirm ${pool} ${name}".`
   );
 }
 

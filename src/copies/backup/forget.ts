@@ -37,7 +37,7 @@ export async function forgetPoints(
   const damaged = verdict.damaged.map(({ point }) => point);
   const all = await destination.points();
   const guarded = takesLastCopy ? [] : guardedPoints(all, damaged, verification.backup);
-  const wanted = named === 'damaged' ? damaged : named;
+  const wanted = named === 'damaged' ? damaged : [...new Set(named)];
   const staying = wanted.filter((point) => guarded.includes(point));
   const going = wanted.filter((point) => !guarded.includes(point));
   if (staying.length > 0 && (named !== 'damaged' || going.length === 0)) {

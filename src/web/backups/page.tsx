@@ -40,7 +40,7 @@ async function remove({ name, target }: BackupReport): Promise<void> {
 async function confirmChange({ name }: BackupReport): Promise<void> {
   const message =
     'Most files have vanished or changed. If you confirm that, the points and snapshots that still have them expire ' +
-    'as usual. Restore what you miss first.';
+    'as usual. First restore what you miss, and run the backup.';
   if (!(await confirm({ title: `Confirm the change in "${name}"?`, message, confirmLabel: 'Confirm' }))) return;
   await attempt(() => control({ verb: 'backup-confirm', name }), 'The change is confirmed.');
 }

@@ -105,7 +105,7 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
   if (changed !== undefined) {
     return {
       headline: `The pool is healthy, but most files of backup "${changed.name}" have vanished or changed.`,
-      remedy: 'Restore what you miss, and then confirm the change on the Backups page.',
+      remedy: 'Restore what you miss, run the backup, and then confirm the change on the Backups page.',
       onDisksPage: false,
       isWarning: true,
     };

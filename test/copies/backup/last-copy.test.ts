@@ -98,6 +98,16 @@ t.test('a run that did not fit keeps no data of a forgotten point', async (t) =>
   t.same((await check(nas)).problems, []);
 });
 
+t.test('a full repository advises no removal after a change of most files', async (t) => {
+  const { nas, bucket } = await withStore(t);
+  bucket.capacityBytes = 200 * KiB;
+  await fill(nas, 12);
+  await nas.copy();
+  await remove(nas, 12);
+  await writeNoise(nas, 'locked', 300 * KiB);
+  await t.rejects(nas.copy(), { code: 'ENOSPC', hint: /^About 100 %.*Restore what you miss/ });
+});
+
 t.test('an empty pool with --expire-others expires nothing, and never the last copy', async (t) => {
   const { world, nas } = await withStore(t);
   await fill(nas, 12);

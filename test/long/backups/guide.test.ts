@@ -66,8 +66,8 @@ t.test(
     t.same(await digests(vault.at('archive')), await digests(nas.at('2024')));
     await t.rejects(writeFile(vault.at('photos', 'x'), ''), { code: 'EROFS' }, 'vault has the mirror again');
     t.equal(
-      printed.match(/a full copy/g)?.length ?? 0,
-      printed.match(/"(cloud|vault)".*a full copy/g)?.length ?? 0,
+      printed.match(/after reading all files/g)?.length ?? 0,
+      printed.match(/"(cloud|vault)".*after reading all files/g)?.length ?? 0,
       'only changes were sent back',
     );
 

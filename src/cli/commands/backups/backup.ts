@@ -66,7 +66,7 @@ is 10 if the copy lacks files, which the command names.`,
     expired_points: expired,
     repaired_objects: repaired = 0,
   } = result;
-  const extent = isFull ? 'a full copy' : 'only the changes';
+  const extent = isFull ? 'after reading all files' : 'only the changes';
   const details = present(
     `sent ${formatBytes(sent)}`,
     resumed ? 'continuing an interrupted transfer' : extent,
@@ -126,7 +126,7 @@ const forget = remoteCommand('forget', "remove points in time from a backup's re
   span: 'single',
   takes: {
     ...BACKUP,
-    '[POINT]': 'a point as "ostraka backup list" names it',
+    '[POINT...]': 'points as "ostraka backup list" names them',
     '--damaged': 'all points that do not restore completely',
     '--last-copy': 'also remove a point that holds the last copy of some files',
     '--yes': 'make the change',
@@ -135,20 +135,22 @@ const forget = remoteCommand('forget', "remove points in time from a backup's re
 A damaged point still restores its other files, and this command gives those up.
 It frees their space at once. Without --last-copy, a point stays unless a later
 intact point of the same pool holds its directories.`,
-  examples: ['photos cloud 17 --yes', 'photos cloud --damaged --yes'],
-}).action(async ({ output, pool, open, usage }, { backup: name, point, damaged = false, lastCopy, yes }) => {
-  if ((point === undefined) !== damaged) usage('give either a point or --damaged');
-  if (!yes) throw needsConfirmation('The files that only these points have would be deleted permanently.');
-  const { forgot } = await open(async (client) => {
-    await client.request({ verb: 'backup-forget', name, points: point === undefined ? 'damaged' : [point], lastCopy });
-    return outcomeOf(client, progressBar(output));
-  });
-  const result = must(forgot, 'a finished removal has a result');
-  output.warnings(result.notes);
-  output.line(`Removed ${plural(result.removed_points, 'point')} from backup "${name}".`);
-  output.result({ pool, name, ...result });
-  if (point !== undefined && result.removed_points === 0) process.exitCode = exitCodes.refused.code;
-});
+  examples: ['photos cloud 17 19 --yes', 'photos cloud --damaged --yes'],
+}).action(
+  async ({ output, pool, open, usage }, { backup: name, point: points = [], damaged = false, lastCopy, yes }) => {
+    if ((points.length === 0) !== damaged) usage('give either points or --damaged');
+    if (!yes) throw needsConfirmation('The files that only these points have would be deleted permanently.');
+    const { forgot } = await open(async (client) => {
+      await client.request({ verb: 'backup-forget', name, points: damaged ? 'damaged' : points, lastCopy });
+      return outcomeOf(client, progressBar(output));
+    });
+    const result = must(forgot, 'a finished removal has a result');
+    output.warnings(result.notes);
+    output.line(`Removed ${plural(result.removed_points, 'point')} from backup "${name}".`);
+    output.result({ pool, name, ...result });
+    if (result.removed_points < new Set(points).size) process.exitCode = exitCodes.refused.code;
+  },
+);
 
 const confirm = remoteCommand('confirm', 'let points and snapshots expire again after most files have changed', {
   span: 'each',
@@ -156,7 +158,8 @@ const confirm = remoteCommand('confirm', 'let points and snapshots expire again 
   help: `
 If most files vanish or change between two runs, the backup raises an alert. Its
 points, and the pool's snapshots from before, then do not expire. Restore what
-you miss before you confirm the change.`,
+you miss, and run the backup, before you confirm. Otherwise the return of the
+files raises another alert.`,
   examples: ['photos cloud'],
 }).action(async ({ output, ask }, { backup: name }) => {
   const { confirmed } = await ask({ verb: 'backup-confirm', name });

@@ -13,6 +13,8 @@ import type { Pattern } from './pattern.js';
 const HELD_BYTES_MAX = 96 * MiB;
 /** About what a version takes apart from its path and its target. */
 const VERSION_BYTES = 400;
+/** A search ends even if the points expire faster than it reads them. */
+const NEW_POINTS_MAX = 10;
 
 export interface VersionReport extends FileReport {
   readonly first_point: string;
@@ -77,27 +79,35 @@ class Versions {
 
 const wholeGap = (why: string): Incomplete => ({ count: 1, paths: [`/ (${why})`] });
 
-async function choicesOf(reader: BackupReader, { choice, onGap }: Search): Promise<PointChoice[]> {
-  if (choice.point !== undefined || choice.at !== undefined) return [choice];
-  const { source = '' } = choice;
+const isOnePoint = ({ choice }: Search): boolean => choice.point !== undefined || choice.at !== undefined;
+
+function choicesAmong(points: readonly PointReport[], { choice: { source = '' } }: Search): PointChoice[] {
+  const ofSource = points.filter(({ pool }) => pool?.startsWith(source.toLowerCase()) ?? true);
+  return ofSource.map(({ point }) => ({ point }));
+}
+
+async function choicesOf(reader: BackupReader, search: Search): Promise<PointChoice[]> {
+  const { choice, onGap } = search;
+  if (isOnePoint(search)) return [choice];
   const { readable, unreadable } = await reader.points();
   for (const point of unreadable) onGap(point, wholeGap('its record is missing or damaged'));
-  const points = readable.filter(({ pool }) => pool?.startsWith(source.toLowerCase()) ?? true);
+  const points = choicesAmong(readable, search);
   if (points.length + unreadable.length === 0) {
-    const what = readable.length === 0 ? 'in time' : `of the pool ${source}`;
+    const what = readable.length === 0 ? 'in time' : `of the pool ${choice.source}`;
     refuse('ENOENT', `the backup has no point ${what}`, '"ostraka backup list --from ADDRESS" shows the points.');
   }
-  return points.map(({ point }) => ({ point }));
+  return points;
 }
 
 async function* matchesIn(
   point: OpenPoint,
-  { path, pattern, onGap }: Search,
+  { path, pattern }: Search,
+  gaps: Incomplete[],
 ): AsyncGenerator<Version, void, undefined> {
   const { report, lacking } = point;
   const listing = await Listing.find(point, path ?? pattern?.start ?? []);
   if (listing === undefined) {
-    if (lacking.length > 0) onGap(report.point, { count: lacking.length, paths: [...lacking] });
+    if (lacking.length > 0) gaps.push({ count: lacking.length, paths: [...lacking] });
     return;
   }
   for await (const entry of listing.entries({ withTop: true })) {
@@ -106,7 +116,24 @@ async function* matchesIn(
     yield { file, nanoseconds: entry.attributes.mtime.nanoseconds, first: report, last: report };
   }
   const { incomplete } = listing;
-  if (incomplete !== undefined) onGap(report.point, incomplete);
+  if (incomplete !== undefined) gaps.push(incomplete);
+}
+
+/** Adds the points that are new to `choices`, if one of them has expired. Returns false if that still exists. */
+async function replaceExpired(
+  reader: BackupReader,
+  search: Search,
+  choices: PointChoice[],
+  name: string,
+): Promise<boolean> {
+  // The connection may remember the earlier list, or have a broken stream.
+  await reader.close();
+  const { readable, unreadable } = await reader.points();
+  if (unreadable.includes(name) || readable.some(({ point }) => point === name)) return false;
+  const known = new Set(choices.map(({ point }) => point));
+  const added = choicesAmong(readable, search).filter(({ point }) => !known.has(point));
+  choices.push(...added);
+  return true;
 }
 
 /** Yields the versions by their paths, and those of one path oldest first. */
@@ -116,20 +143,28 @@ export async function* findVersions(
 ): AsyncGenerator<VersionReport, void, undefined> {
   const choices = await choicesOf(reader, search);
   const versions = new Versions();
+  const replacesUntil = isOnePoint(search) ? 0 : choices.length + NEW_POINTS_MAX;
   for (const [done, choice] of choices.entries()) {
     search.onProgress(done, choices.length);
+    let name = choice.point ?? '';
+    const gaps: Incomplete[] = [];
     try {
       const point = await reader.open(choice);
-      for await (const version of matchesIn(point, search)) {
+      name = point.report.point;
+      for await (const version of matchesIn(point, search, gaps)) {
         versions.add(version, choices[done - 1]?.point);
         if (versions.bytes > HELD_BYTES_MAX) yield* versions.take();
       }
     } catch (thrown) {
       // A point that is damaged, or has expired meanwhile, costs only itself (I16).
       const { code, message } = asOperatingError(thrown);
-      if (choices.length === 1 || (code !== 'EBADMSG' && code !== 'ENOENT')) throw thrown;
-      search.onGap(choice.point ?? '', wholeGap(message));
+      if (isOnePoint(search) || (code !== 'EBADMSG' && code !== 'ENOENT')) throw thrown;
+      gaps.push(wholeGap(message));
     }
+    if (gaps.length === 0) continue;
+    const hasExpired = done < replacesUntil && (await replaceExpired(reader, search, choices, name));
+    if (hasExpired) continue;
+    for (const gap of gaps) search.onGap(name, gap);
   }
   yield* versions.take();
 }

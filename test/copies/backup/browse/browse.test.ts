@@ -22,8 +22,7 @@ const TREE = [
   node(6, '#Plan.TXT', 0),
 ];
 
-async function found(backup: TestBackup, search: Partial<Search>): Promise<string[]> {
-  const reader = readerOf(backup);
+async function found(backup: TestBackup, search: Partial<Search>, reader = readerOf(backup)): Promise<string[]> {
   const names = (await reader.points()).readable.map(({ point }) => point);
   const lines: string[] = [];
   const onGap = (point: string): void => void lines.push(`gap in ${names.indexOf(point)}`);
@@ -90,6 +89,21 @@ t.test('the versions of a file, of which a damaged point hides only its own', as
   t.same(await found(backup, { path: ['a'], choice: { at: Infinity } }), ['/a 4-4']);
   for (const key of firstPacks) backup.bucket.objects.delete(key);
   t.same(await found(backup, { path: ['a'] }), ['gap in 0', '/a 1-2', '/a 4-4']);
+});
+
+t.test('a search goes on to the successor of a point that expires meanwhile', async (t) => {
+  const backup = await backupOf([top(), node(2, 'old', 1)]);
+  const reader = readerOf(backup);
+  const open = reader.open.bind(reader);
+  reader.open = async (choice) => {
+    reader.open = open;
+    const store = await backup.open();
+    const old = await store.points();
+    await save(store, 'later', undefined, [top(), node(2, 'new', 1)]);
+    await store.expire(old);
+    return open(choice);
+  };
+  t.match(await found(backup, {}, reader), { length: 1, 0: /^\/new / });
 });
 
 t.test('a download has the content of links and holes, and fails at a lost range', async (t) => {
