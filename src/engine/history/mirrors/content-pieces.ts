@@ -70,6 +70,9 @@ export async function piecesFrom(
   base: SavedFile | undefined,
   start: number,
 ): Promise<Pieces> {
+  // Most small files have one extent, which a lookup finds without a scan.
+  const whole = base === undefined && start === 0 ? await file.state.wholeExtent(file.row) : undefined;
+  if (whole?.bytes === file.row.size) return { pieces: [whole], end: whole.bytes };
   const unwritten =
     base !== undefined && isSameContent(file, base) ? await unwrittenUpTo(index, file, base, start) : start;
   if (unwritten > start) return { pieces: [keep({ start, end: unwritten })], end: unwritten };
