@@ -1,5 +1,5 @@
 /** Tests with the real command what keeps a backup safe, and the options for when it runs. */
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { TestPool } from '../support/pool.js';
@@ -35,6 +35,11 @@ await t.test('the base is marked', async (t) => {
 await t.test('a directory vanishes with most files', async (t) => {
   await rm(pool.at('photos'), { recursive: true });
   t.match(await ostraka('backup run POOL usb'), { code: 10, stderr: /100 % of the 12 files[^]*no directory \/photos/ });
+  await writeFile(keyFile, 'some long words\n', { mode: 0o600 });
+  t.match(await ostraka('backup find --from HERE/usb --backup-key-file HERE/key no/file'), {
+    code: 3,
+    stderr: /different directories[^]*at any depth/,
+  });
   t.match(await ostraka('status POOL'), { stdout: /usb: .*iB free/ });
   t.match(await ostraka('backup confirm POOL usb'), { stdout: /is confirmed/ });
   const { stdout } = await ostraka('backup list POOL usb');
@@ -55,5 +60,12 @@ await t.test('the time of day, and a disk that may be away', async (t) => {
     away_seconds: undefined,
     keep: /^daily=7$/,
     change_guard: false,
+  });
+});
+
+await t.test('a second name of the repository, and patterns that leave nothing', async (t) => {
+  await symlink('usb', join(pool.root, 'link'));
+  t.match(await ostraka('backup add POOL two --to HERE/link --backup-key-file HERE/key --exclude * --exclude \ta'), {
+    stderr: /repository of backup "usb"[^]*begin with a space[^]*every directory/,
   });
 });

@@ -12,6 +12,9 @@ import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { lookUp } from '../api/paths.js';
 
+/** Only a pattern for all names matches it. */
+const ANY_NAME = '\x01'.repeat(20);
+
 export const exclusionFields = {
   exclude: about(
     'Lines of a .gitignore file at the root of the pool. They follow the earlier ones.',
@@ -60,7 +63,13 @@ export async function patternWarnings(
 ): Promise<string[]> {
   const copied = chosenPaths(settings).map((path) => shown(path).normalize());
   const matcher = new PathMatcher(settings.exclude ?? []);
-  const warnings: string[] = [];
+  const warnings = added
+    .filter((pattern) => /^\s/.test(pattern))
+    .map((pattern) => `"${pattern}" matches only names that begin with a space.`);
+  const excludesAny = chosenPaths(settings).some((path) => matcher.excludes([...stored(path), ANY_NAME], true));
+  if (added.length > 0 && excludesAny) {
+    warnings.push('the patterns exclude every directory that no "!" names, with all its files. "!*/" names them all.');
+  }
   for (const pattern of added.filter(isAnchored)) {
     const names = pattern.normalize().replace(/^!/, '').split('/').filter(Boolean);
     const firstWild = names.findIndex((name) => /[*?[\\]/.test(name));

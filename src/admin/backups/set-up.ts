@@ -122,6 +122,13 @@ async function examineRepository(
   return examine(host, target, header, work, whole);
 }
 
+async function twinWarnings({ backups }: Host, { name, target: { key } }: Settings): Promise<string[]> {
+  const all = await backups.definitions.readable();
+  const twin = key && all.find((each) => each.name !== name && each.target.key?.store === key.store);
+  if (twin === undefined) return [];
+  return [`this is the repository of backup "${twin.name}", or a copy. No point expires while two backups share one.`];
+}
+
 function define(
   host: Host,
   settings: Settings,
@@ -133,7 +140,8 @@ function define(
   return host.backups.perform(connection, async (work) => {
     const examined = await examineRepository(host, settings, header, work);
     const report = await host.backups.add(settings, header, replaces, work);
-    return { ...report, warnings: examined?.warnings ?? [], recovery: recoveryOf(host, settings, examined?.slot) };
+    const warnings = [...(examined?.warnings ?? []), ...(await twinWarnings(host, settings))];
+    return { ...report, warnings, recovery: recoveryOf(host, settings, examined?.slot) };
   });
 }
 

@@ -19,7 +19,7 @@ import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import { definitionsFor, stateAt } from './carried-definitions.js';
 import { ChangeGuard, isHeldBy } from './change-guard.js';
 import { damageRemedy, damageText, massChangeText } from './damage-text.js';
-import { type Backup, type Definitions, exclusionsOf } from './definitions.js';
+import { type Backup, type Definitions, exclusionsIdOf, exclusionsOf } from './definitions.js';
 import { recordDepartures } from './departed-keys.js';
 import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
 import { shown, type Site, stored, type Work } from './site.js';
@@ -47,13 +47,15 @@ export class BackupRun {
   readonly #guard: ChangeGuard;
   /** The repository holds the data of a transfer that this run has given up. */
   #hasLeftovers = false;
+  /** Another backup of this pool has its points here too. */
+  #isShared = false;
   #expired = 0;
   #repaired = 0;
   #mapMark: string | undefined;
 
   constructor(
     private readonly site: Site,
-    definitions: Pick<Definitions, 'update'>,
+    private readonly definitions: Pick<Definitions, 'readable' | 'update'>,
     backup: Backup,
     private readonly destination: Destination,
     private readonly work: Work & { readonly force: boolean; readonly isScheduled?: boolean },
@@ -76,6 +78,7 @@ export class BackupRun {
     const { site, backup, destination, work } = this;
     // A directory that is gone has no states, and would lose its base below.
     await this.#absentPaths();
+    await this.#findRival();
     const states = await site.statesOf(backup);
     const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
     const { interrupted, ...standing } = await destination.standing(states, own, work.force);
@@ -105,6 +108,25 @@ export class BackupRun {
       }
       base = needsWhole ? undefined : kept;
     }
+  }
+
+  /**
+   * A link or another host name can lead two backups to one destination. A copy of a repository has the same id, but
+   * soon lacks the other's last point.
+   */
+  async #findRival(): Promise<void> {
+    const { name, target } = this.backup;
+    const all = await this.definitions.readable();
+    const others = all.filter((each) => each.name !== name && each.target.key?.store === target.key?.store);
+    if (others.length === 0) return;
+    const points = await this.destination.points();
+    const rival = others.find(({ lastState }) => points.some(({ state }) => state === lastState));
+    if (rival === undefined) return;
+    this.#isShared = true;
+    this.#notes.add(
+      `Nothing expires, because the destination also has the last point of backup "${rival.name}". ` +
+        'Give each backup a directory or a prefix of its own.',
+    );
   }
 
   /** What a damaged state lacks is known only for the last one. */
@@ -137,6 +159,8 @@ export class BackupRun {
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
     }
     for (const { message } of risks) this.#notes.add(message);
+    if (backup.exclude !== undefined && backup.census?.files === 0)
+      this.#notes.add('The patterns leave no file to copy.');
     const massChange = this.#massChangeText;
     if (massChange !== undefined) this.#notes.add(massChange);
 
@@ -302,16 +326,18 @@ export class BackupRun {
     // A mirror has no changes of its own to return, and must not make its source read-only.
     const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
     const mayLackFiles = isPresent(snapshot) || (await this.#hasLostFiles(snapshot, base?.snapshot));
-    const keepsAll = site.pool.namespace.gate.undecided || mayLackFiles || absent.length > 0;
+    const keepsAll = site.pool.namespace.gate.undecided || mayLackFiles || absent.length > 0 || this.#isShared;
     if (keepsAll && (await destination.canKeepAll?.()) === false) {
       this.#notes.add(
         'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
       );
     }
 
+    const exclusionsId = exclusionsIdOf(this.#exclusionsAt(snapshot));
     const delivery: Delivery = {
       transfer,
       paths: included && chosenPaths({ path: backup.path, included }).map(shown),
+      exclusionsId,
       unconfirmedSince: this.backup.massChange?.report.since,
       evidence: this.#verification.evidence,
       force: work.force,
@@ -319,7 +345,7 @@ export class BackupRun {
       keepsAll,
       expiresOthers: backup.expiresOthers,
       accounts: backup.accounts ? await this.#accounts() : undefined,
-      definitions: await definitionsFor(site, { ...this.backup, included }, snapshot, this.#notes),
+      definitions: await definitionsFor(site, { ...this.backup, included, exclusionsId }, snapshot, this.#notes),
       keep: keepsAll ? undefined : backup.keep,
     };
     const sentBefore = destination.sentBytes;

@@ -54,6 +54,7 @@ const carriedSchema = v.object({
   unconfirmedSince: v.optional(v.number()),
   /** The tree has only these directories. */
   included: v.optional(v.pipe(v.array(texts), v.maxLength(INCLUDED_PATHS_MAX))),
+  exclusionsId: v.optional(text),
   /** That of the tree's directory, which a full restore keeps. */
   identity: text,
   barriers: barriersSchema,
@@ -106,7 +107,7 @@ export async function exportDefinitions(
   path: readonly string[],
   withSecrets: boolean,
   owned?: Owned,
-  { included, massChange }: Pick<Backup, 'included' | 'massChange'> = {},
+  { included, massChange, exclusionsId }: Pick<Backup, 'included' | 'massChange'> & Pick<Carried, 'exclusionsId'> = {},
 ): Promise<string> {
   const { metadataStore, objects, outbox } = site.pool.namespace;
   const state = stateAt(site, snapshot);
@@ -125,6 +126,7 @@ export async function exportDefinitions(
     pool: site.id,
     path: [...path],
     included,
+    exclusionsId,
     unconfirmedSince: massChange?.report.since,
     identity: identityOf((await rowAt(state, stored(path))) ?? { btime: undefined }),
     blocksPublicAccess: site.blocksPublicAccess?.() === true,
@@ -155,14 +157,18 @@ export async function exportDefinitions(
  */
 export async function definitionsFor(
   site: Site,
-  { path, included, massChange, accounts, target, snapshots }: Backup,
+  { path, included, massChange, exclusionsId, accounts, target, snapshots }: Backup & Pick<Carried, 'exclusionsId'>,
   snapshot: Snapshot,
   notes: Set<string>,
 ): Promise<Buffer | undefined> {
   try {
     const withSecrets = accounts || target.key?.master !== undefined;
     const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
-    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, { included, massChange });
+    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, {
+      included,
+      massChange,
+      exclusionsId,
+    });
     return Buffer.from(json);
   } catch (thrown) {
     notes.add(leftOut(thrown));

@@ -4,6 +4,7 @@ import type { StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
+import { checksum } from '../../base/native/checksums.js';
 import { storedName } from '../../base/printable.js';
 import { type Exclusions, exclusionsSchema } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
@@ -154,6 +155,13 @@ export function exclusionsOf({
 }: Excluding & Pick<Backup, 'path'>): Exclusions | undefined {
   if (exclude.length === 0 && !excludesCaches) return undefined;
   return { top: path.map(storedName), patterns: exclude, caches: excludesCaches };
+}
+
+/** Tells the points that leave out the same files. */
+export function exclusionsIdOf(exclusions: Exclusions | undefined): string | undefined {
+  if (exclusions === undefined) return undefined;
+  const rules = JSON.stringify([exclusions.patterns, exclusions.caches]);
+  return checksum(Buffer.from(rules)).toString('hex');
 }
 
 const nameInKey = (key: Buffer): string => parseSettingKey(key).slice(BACKUP_PREFIX.length);

@@ -24,6 +24,7 @@ export interface Delivery {
   readonly transfer: Transfer;
   /** The directories that the tree holds, if the backup has several. */
   readonly paths?: string[] | undefined;
+  readonly exclusionsId?: string | undefined;
   readonly unconfirmedSince?: PointReport['unconfirmed_since'];
   readonly evidence?: Evidence | undefined;
   readonly accounts: Buffer | undefined;

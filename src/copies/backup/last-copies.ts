@@ -5,22 +5,26 @@
 import type { PointReport } from './results.js';
 import { isAmong } from './site.js';
 
-export type Holding = Pick<PointReport, 'point' | 'pool' | 'paths' | 'unconfirmed_since'>;
+export type Holding = Pick<PointReport, 'point' | 'pool' | 'paths' | 'exclusions_id' | 'unconfirmed_since'>;
+
+const pathsOf = ({ paths = ['/'] }: Holding): readonly string[] => paths;
 
 /**
  * Returns the points with a directory that no later intact point of the same pool holds. A point after an unconfirmed
- * change of most files does not count as intact.
+ * change of most files does not count as intact, and one with other exclusions may lack any file.
  * @param points oldest first
  */
 export function lastCopies(points: readonly Holding[], damaged: readonly string[] = []): string[] {
-  const heldByPool = new Map<PointReport['pool'], readonly string[]>();
+  const intact: Holding[] = [];
   const found: string[] = [];
-  for (const { point, pool, paths = ['/'], unconfirmed_since: since } of points.toReversed()) {
-    const held = heldByPool.get(pool) ?? [];
-    const others = paths.filter((path) => !isAmong(path, held));
-    if (others.length === 0) continue;
-    found.unshift(point);
-    if (since === undefined && !damaged.includes(point)) heldByPool.set(pool, [...held, ...others]);
+  for (const each of points.toReversed()) {
+    const successors = intact.filter(
+      ({ pool, exclusions_id: id }) => pool === each.pool && (id === undefined || id === each.exclusions_id),
+    );
+    const held = successors.flatMap(pathsOf);
+    if (pathsOf(each).every((path) => isAmong(path, held))) continue;
+    found.unshift(each.point);
+    if (each.unconfirmed_since === undefined && !damaged.includes(each.point)) intact.push(each);
   }
   return found;
 }

@@ -42,7 +42,8 @@ export function repositoryOptions(
   };
 }
 
-function reportOf({ number, state, source, paths, bytes, addedBytes, nodes, unconfirmedSince }: Point): PointReport {
+function reportOf(point: Point): PointReport {
+  const { number, state, source, paths, exclusionsId, bytes, addedBytes, nodes, unconfirmedSince } = point;
   return {
     point: String(number),
     state: state.id,
@@ -52,6 +53,7 @@ function reportOf({ number, state, source, paths, bytes, addedBytes, nodes, unco
     files: nodes,
     pool: source,
     paths,
+    ...(exclusionsId !== undefined && { exclusions_id: exclusionsId }),
     ...(unconfirmedSince !== undefined && { unconfirmed_since: unconfirmedSince }),
   };
 }
@@ -140,7 +142,8 @@ export class RepositoryDestination implements Destination {
     const staying = unneeded.filter(isLastCopy).map(({ number }) => String(number));
     if (staying.length > 0) {
       notes.push(
-        `More stays than --keep says, because ${lastCopiesText(staying)}, such as those of another pool or of an earlier --path. ` +
+        `More stays than --keep says, because ${lastCopiesText(staying)}, ` +
+          'such as those of another pool, or from before a change of --path or --exclude. ' +
           'Only "ostraka backup forget --last-copy" removes such a point.',
       );
     }

@@ -12,6 +12,10 @@ export const pointReportSchema = v.object({
   files: v.nullable(count),
   pool: about('The id of the pool that has written it to a repository.', v.optional(v.nullable(text))),
   paths: about('The directories of that pool which it holds. Only a repository knows them.', v.optional(texts)),
+  exclusions_id: about(
+    'Points with the same id leave out the same files, and one without leaves out none.',
+    v.optional(text),
+  ),
   unconfirmed_since: about(
     'Most files had vanished or changed since this time, and nobody had confirmed that.',
     v.optional(count),

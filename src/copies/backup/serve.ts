@@ -385,6 +385,7 @@ export class ServedSession {
         point: snapshot.name,
         pool: carried.pool,
         paths: chosenPaths(carried).map(shown),
+        exclusions_id: carried.exclusionsId,
         unconfirmed_since: carried.unconfirmedSince,
       });
     }

@@ -79,7 +79,7 @@ async function overfilled(test: Test & Pick<typeof t, 'rejects'>) {
   await nas.pool.namespace.unlink(ROOT, 'film', root);
   await writeNoise(nas, 'other', 300 * KiB);
   await test.rejects(nas.copy(), { code: 'ENOSPC' });
-  return { world, nas };
+  return { world, nas, bucket };
 }
 
 t.test('a run that did not fit is given up once the earlier files are back', async (t) => {
@@ -92,8 +92,9 @@ t.test('a run that did not fit is given up once the earlier files are back', asy
 });
 
 t.test('a run that did not fit keeps no data of a forgotten point', async (t) => {
-  const { nas } = await overfilled(t);
+  const { nas, bucket } = await overfilled(t);
   await forget(nas, await numbersOf(nas), true);
+  t.ok(bucket.bytes(largestOf(bucket)) < 100 * KiB);
   await nas.copy();
   t.same((await check(nas)).problems, []);
 });
@@ -144,6 +145,25 @@ for (const address of [STORE, 'ssh://vault/tank/copy']) {
     await nas.copy();
     t.match(await numbersOf(nas), { length: 2, 0: whole });
     await nas.define({ keep, included: undefined }, address);
+    t.has(await nas.copy(), { expired_points: 2 });
+  });
+
+  t.test(`the last point before an exclusion stays, at ${address}`, async (t) => {
+    const { nas } = await filled(t, 2, address);
+    const [whole] = await numbersOf(nas);
+    await nas.define({ keep, exclude: ['f*'] }, address);
+    await nas.copy();
+    t.match((await nas.copy()).notes.join(), 'leave no file');
+    t.match(await numbersOf(nas), { length: 2, 0: whole });
+    await nas.define({ keep, exclude: undefined }, address);
+    t.has(await nas.copy(), { expired_points: 2 });
+  });
+
+  t.test(`a backup expires nothing of another that shares its destination, at ${address}`, async (t) => {
+    const { nas } = await filled(t, 2, address);
+    await nas.definitions.put({ ...(await nas.definitions.get('b')), name: 'other', snapshots: [] });
+    t.match(await nas.copy(), { expired_points: 0, notes: [/last point of backup "other"/] });
+    await nas.definitions.delete('other');
     t.has(await nas.copy(), { expired_points: 2 });
   });
 

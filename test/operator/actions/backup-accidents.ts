@@ -121,7 +121,8 @@ export const backupAccidents: readonly Action[] = [
     operations: ['backup-set'],
     async plan(world, dice) {
       const backup = await newBackup(world);
-      await world.call('backup-set', { name: backup.name, exclude: dice.few(FOLDERS) });
+      const whole = new Map(world.documents.state);
+      await world.call('backup-set', { name: backup.name, exclude: dice.few(FOLDERS), keep: { last: 1 } });
       await addPoint(world, dice, backup);
       const excluded = dice.few(FOLDERS);
       const patterns = excluded.map((folder) => dice.pick([`${folder}/`, `/docs/${folder}`]));
@@ -132,6 +133,8 @@ export const backupAccidents: readonly Action[] = [
           const { state } = await addPoint(world, dice, backup);
           const copied = ['private', ...FOLDERS].filter((folder) => !excluded.includes(folder));
           await claimRestores(world, backup, within(state, copied));
+          const { items } = await world.call('backup-points', { name: backup.name });
+          await claimRestores(world, backup, whole, items[0]?.point);
           // A replacement does not widen a backup that anyone can read.
           await world.call('backup-add', { ...backup, replace: true });
           await world.call('backup-run', { name: backup.name });

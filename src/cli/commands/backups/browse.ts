@@ -149,11 +149,15 @@ is listed with its contents. If nothing matches, the exit code is 3.`,
       pattern,
       onProgress: (done, all) =>
         output.progress('searching', { fraction: done / all, details: [`${done} of ${plural(all, 'point')}`] }),
+      onWarning: (sentence) => output.warning(sentence),
       onGap: (point, gap) => reportGap(output, point, gap),
     });
     return printAll(output, versions, VERSIONS);
   });
   if (count > 0 || process.exitCode === exitCodes.incomplete.code) return;
   output.line('No file matches.');
+  if (path !== undefined || pattern?.isAnchored === true) {
+    output.note("A path begins at the top of the backup. A pattern such as '**/docs/a.txt' matches at any depth.");
+  }
   process.exitCode = exitCodes.missing.code;
 });

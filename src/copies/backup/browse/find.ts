@@ -29,6 +29,7 @@ export interface Search {
   readonly path: Path | undefined;
   readonly pattern: Pattern | undefined;
   readonly onProgress: (donePoints: number, points: number) => void;
+  readonly onWarning?: (sentence: string) => void;
   /** Gets what could not be searched. */
   readonly onGap: (point: string, gap: Incomplete) => void;
 }
@@ -95,6 +96,12 @@ async function choicesOf(reader: BackupReader, search: Search): Promise<PointCho
   if (points.length + unreadable.length === 0) {
     const what = readable.length === 0 ? 'in time' : `of the pool ${choice.source}`;
     refuse('ENOENT', `the backup has no point ${what}`, '"ostraka backup list --from ADDRESS" shows the points.');
+  }
+  const copied = new Set(readable.map(({ paths }) => paths?.join()));
+  if (copied.size > 1 && (search.path !== undefined || search.pattern?.isAnchored === true)) {
+    search.onWarning?.(
+      'the points hold different directories, so a file may have another path in some. Search for its name alone.',
+    );
   }
   return points;
 }

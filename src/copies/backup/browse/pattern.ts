@@ -10,7 +10,10 @@ const SPECIAL = /[*?[\\]| $/;
 export class Pattern {
   /** All matches lie at or below this path. */
   readonly start: Path;
+  readonly isAnchored: boolean;
   readonly #rule: string;
+  /** A name with brackets is found as it is typed. */
+  readonly #literal: string;
   #matcher: Ignore | undefined;
   #tested = 0;
 
@@ -24,8 +27,9 @@ export class Pattern {
     // A single pattern has no use for a comment or a negation.
     this.#rule = text.normalize().replace(/^[#!]/, '\\$&');
 
-    const isAnchored = text.slice(0, -1).includes('/');
-    const names = isAnchored && !ignoresCase ? text.split('/').filter((name) => name !== '') : [];
+    this.#literal = this.#rule.replace(/(?<!\\)[[\]]/g, '\\$&');
+    this.isAnchored = text.slice(0, -1).includes('/');
+    const names = this.isAnchored && !ignoresCase ? text.split('/').filter((name) => name !== '') : [];
     const firstSpecial = names.findIndex((name) => SPECIAL.test(name) || name === '.' || name === '..');
     this.start = firstSpecial < 0 ? names : names.slice(0, firstSpecial);
   }
@@ -34,7 +38,10 @@ export class Pattern {
   matches(path: string, isDirectory: boolean): boolean {
     this.#tested++;
     if (this.#matcher === undefined || this.#tested % REMEMBERED_MAX === 0) {
-      this.#matcher = ignore({ ignorecase: this.ignoresCase, allowRelativePaths: true }).add([this.#rule]);
+      this.#matcher = ignore({ ignorecase: this.ignoresCase, allowRelativePaths: true }).add([
+        this.#rule,
+        this.#literal,
+      ]);
     }
     return this.#matcher.ignores(path.slice(1).normalize() + (isDirectory ? '/' : ''));
   }

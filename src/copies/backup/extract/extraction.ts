@@ -3,6 +3,7 @@ import { asOperatingError, refuse } from '../../../base/errors.js';
 import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
 import type { Outgoing } from '../../../engine/namespace/api/mirrors.js';
 import type { Path } from '../../../engine/namespace/api/path-store.js';
+import { type Barriers, ownerOfBarrier } from '../../../engine/namespace/api/restore-plan.js';
 import { type Change, positionAfter, START } from '../../../engine/namespace/api/tree-changes.js';
 import { isOpenMode } from '../../../engine/namespace/tree/private-paths.js';
 import type { BackupReader, OpenPoint } from '../browse/backup-reader.js';
@@ -71,7 +72,7 @@ class Extraction {
   #writer: TreeWriter | undefined;
   #identity: string | undefined;
   #position = START;
-  #hasBarriers = false;
+  #barriers: Barriers = [];
   #isGuarded = false;
   /** An earlier command has written all files. */
   #isStaged = false;
@@ -122,7 +123,7 @@ class Extraction {
     const notes = carried?.cluster === undefined ? [] : partNotes(carried.cluster, stored([...carried.path, ...path]));
     for (const note of notes) this.#tally.note(note);
     if (carried?.unconfirmedSince !== undefined) this.#tally.note(unconfirmedText(carried.unconfirmedSince));
-    this.#hasBarriers = barriersInBackup(download, carried, path).length > 0;
+    this.#barriers = barriersInBackup(download, carried, path);
     this.#outgoing = download.outgoing;
     return download.outgoing;
   }
@@ -166,7 +167,7 @@ class Extraction {
     if (this.#isGuarded) return;
     const { attributes, xattrs } = this.#topReader.top;
     const isTopPrivate = !isOpenMode(attributes.mode) || xattrs?.has(ACCESS_ACL) === true;
-    await target.guard({ isTopPrivate, hasBarriers: this.#hasBarriers });
+    await target.guard({ top: isTopPrivate ? attributes.uid : undefined, above: this.#barriers.map(ownerOfBarrier) });
     this.#isGuarded = true;
   }
 

@@ -8,7 +8,8 @@
  *   .ostraka-extract/ready   the totals, once the tree is complete
  */
 import { closeSync, constants, fstatSync } from 'node:fs';
-import { type FileHandle, mkdir, open, readFile, writeFile } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, readFile, realpath, stat, writeFile } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { text } from '../../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
@@ -36,6 +37,12 @@ export const TAKEN = 'the directory already has this name, and nothing is replac
 const OWNER_WRITE = 0o200;
 
 const readySchema = v.pipe(text, v.parseJson(), v.object({ identity: text, totals: totalsSchema }));
+
+/** The owners of the original directories that kept some users out. An unknown one is NaN. */
+interface PrivateOwners {
+  readonly top: number | undefined;
+  readonly above: readonly number[];
+}
 
 export class Target {
   /** The descriptors of the two directories, after `prepare`. */
@@ -135,26 +142,38 @@ export class Target {
    * Keeps out the users whom the directories above the originals kept out (I17).
    * @throws OperatingError ENOTEMPTY if that would also hide other files
    */
-  async guard({ isTopPrivate, hasBarriers }: { isTopPrivate: boolean; hasBarriers: boolean }): Promise<void> {
+  async guard({ top, above }: PrivateOwners): Promise<void> {
     // A directory that was made here gets the permissions of the top.
-    this.#isGuarded = hasBarriers || (isTopPrivate && !this.isMade);
+    this.#isGuarded = above.length > 0 || (top !== undefined && !this.isMade);
     if (!this.#isGuarded) return;
     if (!this.isMade) {
       const { uid, mode } = await this.handle.stat();
       const isOwn = uid === fstatSync(this.#staging).uid;
-      if (isOwn && (mode & OTHERS_BITS) === 0) return;
+      const isPrivate = await this.#isPrivate(top === undefined ? above : [top, ...above]);
+      if (isPrivate) return;
       const mayClose = isOwn && (await this.#isEmpty());
       if (!mayClose) {
         await this.#removeStaging();
         refuse(
           'ENOTEMPTY',
-          `the files were in a private directory, and other users can enter ${this.path}`,
+          `the files were in a private directory, and another user can enter ${this.path}`,
           'Extract into a new directory, and move the files from there.',
         );
       }
       await this.handle.chmod(mode & ~OTHERS_BITS);
     }
     this.tally.note(`Only you can enter ${this.path}, because others may have had no access to the originals.`);
+  }
+
+  /** Whether the target or a directory above it admits only this user, or the one owner of the private originals. */
+  async #isPrivate(owners: readonly number[]): Promise<boolean> {
+    const own = fstatSync(this.#staging).uid;
+    for (let path = await realpath(pathOf(this.handle.fd)); path !== '/'; path = dirname(path)) {
+      const { uid, mode } = await stat(path);
+      const hadAccess = uid === own || owners.every((owner) => owner === uid);
+      if (hadAccess && (mode & OTHERS_BITS) === 0) return true;
+    }
+    return false;
   }
 
   async #isEmpty(): Promise<boolean> {

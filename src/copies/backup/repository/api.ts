@@ -62,6 +62,8 @@ export interface Point {
   readonly paths: readonly string[];
   /** When it was made, most files had changed since this time, and the operator had not confirmed that. */
   readonly unconfirmedSince?: number | undefined;
+  /** It is the same for the points that leave out the same files. */
+  readonly exclusionsId?: string | undefined;
   readonly finishedSeconds: number;
   /** The nodes of the tree, and the sum of their sizes. */
   readonly nodes: number;
@@ -86,6 +88,7 @@ export interface IncomingOptions {
   readonly onScan?: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /** The directories of the pool that the tree holds, if that is not all of the transfer's path. */
   readonly paths?: string[] | undefined;
+  readonly exclusionsId?: Point['exclusionsId'];
   readonly unconfirmedSince?: Point['unconfirmedSince'];
   /** Users, keys and policies, in any encoding. They are sealed like the files. */
   readonly accounts?: Buffer | undefined;

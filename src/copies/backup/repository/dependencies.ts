@@ -62,6 +62,7 @@ export function pointOf(number: number, manifest: Manifest): Point {
     source,
     path,
     paths: manifest.paths ?? [path],
+    exclusionsId: manifest.exclusionsId,
     unconfirmedSince: manifest.unconfirmedSince,
     finishedSeconds,
     nodes: tree.nodes,

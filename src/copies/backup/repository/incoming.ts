@@ -437,6 +437,7 @@ export class StoreIncoming implements Incoming<Point> {
       addedBytes: this.#addedBytes,
       hasAccounts: accounts !== undefined,
       paths: this.options.paths,
+      exclusionsId: this.options.exclusionsId,
       unconfirmedSince: this.options.unconfirmedSince,
       retainedUntilSeconds,
     };

@@ -33,6 +33,7 @@ const manifestSchema = v.object({
   addedBytes: whole,
   hasAccounts: flag,
   paths: v.optional(v.array(text)),
+  exclusionsId: v.optional(text),
   unconfirmedSince: v.optional(whole),
   /** Object Lock retains the header and all packs of the point at least until then. */
   retainedUntilSeconds: whole,

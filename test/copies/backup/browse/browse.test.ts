@@ -73,6 +73,7 @@ t.test('patterns', async (t) => {
   t.same(await matching('#*.txt', true), ['/#Plan.TXT 0-0']);
   t.same(await matching('caf*'), ['/caf\udce9 0-0']);
   t.equal((await matching('/docs/')).length, 4);
+  t.ok(new Pattern('Report [final].*', false).matches('/a/Report [final].ods', false));
   for (const odd of ['[', '[z-a]', '(', 'a\\', '\\\\(', '../x']) t.same(await matching(odd), [], odd);
   t.throws(() => new Pattern(' ', false), { code: 'EINVAL' });
 });

@@ -166,6 +166,20 @@ t.test('files from a private directory stay private', async (t) => {
   t.equal((await readdir(root)).length, 6);
 });
 
+t.test("a file returns to its owner's home, and to no other", asRoot, async (t) => {
+  const root = await scratch(t);
+  const home = withAttributes(node(2, 'home', 'directory'), { mode: 0o40700, uid: 12 });
+  const backup = await backupOf([top(), home, ...file(3, 'diary', TEXT, 2)]);
+  await run(
+    'sh',
+    ['-ec', 'chmod 755 .; for id in 12 13; do mkdir -p $id/docs; chown -R $id $id; chmod 700 $id; done'],
+    { cwd: root },
+  );
+  const putBack = (to: string) => extracted(readerOf(backup), join(root, to), { paths: [['home', 'diary']] });
+  for (const to of ['12', '12/docs']) t.has(await putBack(to), { files: 1 });
+  await t.rejects(putBack('13'), { code: 'ENOTEMPTY' });
+});
+
 t.test('a damaged file costs only itself, and does not get its name', async (t) => {
   const to = await scratch(t);
   const big = noise(1, 2_000_000);
