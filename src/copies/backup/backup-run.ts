@@ -29,7 +29,8 @@ import { watchOwnership } from './part-record.js';
 import { spellingWarnings } from './path-warnings.js';
 
 /**
- * An interrupted transfer that does not fit is dropped once the present files need less than this share of its room.
+ * An interrupted transfer that does not fit into a mirror is dropped once the present files need less than this share of
+ * its room. For a repository any saving is enough, because the next transfer reuses the chunks.
  */
 const SMALLER_SHARE = 0.9;
 /**
@@ -196,7 +197,10 @@ export class BackupRun {
       if (!isTooLarge) throw thrown;
       const isOutdated = await this.#isOutdated(pending, base).catch(ignoreFailure);
       if (isOutdated) return false;
-      throw thrown;
+      if (!isSshAddress(this.backup.target.address)) throw thrown;
+      const { code, message, hint = '' } = asOperatingError(thrown);
+      const remedy = `If you have deleted files to make room, delete the snapshot "${pending.snapshot.name}" too.`;
+      return refuse(code, message, `${hint} ${remedy}`.trim());
     }
   }
 
@@ -206,13 +210,14 @@ export class BackupRun {
       const { bytes } = await outgoing.measure(this.work.signal);
       return bytes;
     };
+    const isMirror = isSshAddress(this.backup.target.address);
     const present = await this.#takeSnapshot();
     const presentBytes = await bytesOf(present);
     const pendingBytes = await bytesOf(pending.snapshot);
     // A repository may have what was written since, as when the files were put back after an accident.
-    const newerBytes = isSshAddress(this.backup.target.address) ? 0 : await bytesOf(present, pending);
+    const newerBytes = isMirror ? 0 : await bytesOf(present, pending);
     await this.#dropExcept(base?.snapshot, pending.snapshot);
-    return presentBytes - newerBytes < SMALLER_SHARE * pendingBytes;
+    return presentBytes - newerBytes < (isMirror ? SMALLER_SHARE : 1) * pendingBytes;
   }
 
   #outgoing(snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
@@ -362,7 +367,7 @@ export class BackupRun {
         return this.#send(snapshot, undefined);
       }
       // A lower --keep is the way to make room.
-      if (error.code === 'ENOSPC') await this.#expire(delivery).catch(ignoreFailure);
+      if (error.code === 'ENOSPC') await this.#expire({ ...delivery, needsRoom: true }).catch(ignoreFailure);
       if (error.code === 'ENOSPC' && this.#hasLeftovers) {
         this.#hasLeftovers = false;
         return this.#send(snapshot, base);

@@ -233,7 +233,11 @@ export class BackupService implements CopiesReporter {
     this.#retries.set(name, { failures: 0, atMs: this.site.clock.monotonicMs() + AWAY_RETRY_MS });
     const wasUnplugged = DISK_IS_AWAY.includes(lastFailure?.code ?? '');
     await this.definitions.update(name, { isAway: true, lastFailure: wasUnplugged ? undefined : lastFailure });
-    refuse('ENXIO', `the disk of backup "${name}" is not at ${target.address}`, 'Plug it in, and mount it.');
+    refuse(
+      'ENXIO',
+      `the disk of backup "${name}" is not at ${target.address}`,
+      'Plug it in, and mount it. If it was erased, add the backup with --replace.',
+    );
   }
 
   /**

@@ -23,6 +23,9 @@ const CHANGED_FILES_MIN = 50;
 /** It takes less if nothing has come in their place. */
 const VANISHED_FILES_MIN = 10;
 const VANISHED_BYTES_MIN = 1 * GiB;
+/** Fewer than half of the files count if they had nearly all the data, as photos do beside their sidecar files. */
+const LARGE_FILES_SHARE = 0.25;
+const LARGE_BYTES_SHARE = 0.9;
 /** The tree is walked again once the changes amount to this share of its files, so the cost follows the changes. */
 const DRIFT_SHARE = 0.1;
 /** Each further change that is not confirmed keeps another snapshot of the backup, up to this number. */
@@ -50,6 +53,13 @@ async function sampleOf(tree: SavedTree, inodes: readonly number[]): Promise<Sam
 
 const inodesOf = ({ sample }: Census): number[] => sample.map(([ino = 0]) => ino);
 
+const bytesOf = (sample: Sample): number => sample.reduce((sum, [, size = 0]) => sum + size, 0);
+
+function isMost(part: Sample, all: Sample): boolean {
+  if (2 * part.length > all.length) return true;
+  return part.length >= LARGE_FILES_SHARE * all.length && bytesOf(part) > LARGE_BYTES_SHARE * bytesOf(all);
+}
+
 export class ChangeGuard {
   constructor(
     private readonly site: Site,
@@ -68,11 +78,11 @@ export class ChangeGuard {
     const present = await sampleOf(await this.#tree(snapshot), inodesOf(before));
     const unchanged = new Set(present.map(String));
     const changed = before.sample.filter((file) => !unchanged.has(String(file)));
-    if (2 * changed.length <= before.sample.length) return;
+    if (!isMost(changed, before.sample)) return;
 
     const { files, at: since } = before;
     const share = changed.length / before.sample.length;
-    const bytes = changed.reduce((sum, [, size = 0]) => sum + size, 0);
+    const bytes = bytesOf(changed);
     const { census } = await this.#count(snapshot);
     if (share * files >= CHANGED_FILES_MIN || hasShrunk(files, census.files, bytes)) {
       await this.#hold(census, { since, files, percent: Math.round(100 * share) });
@@ -97,7 +107,7 @@ export class ChangeGuard {
     });
   }
 
-  /** A backup that was just added, perhaps to an empty pool, knows only the size of the point that it succeeds. */
+  /** A backup that was just added, perhaps to an empty pool, knows only the size and time of the point before. */
   async #compareWithPoint(snapshot: Snapshot): Promise<void> {
     const points = await this.destination.points();
     const last = points.findLast(({ pool }) => this.record.backup.expiresOthers || pool === this.site.id);
@@ -105,8 +115,11 @@ export class ChangeGuard {
     // The point counts its top directory too.
     const files = last.files - 1;
     const { census, links } = await this.#count(snapshot);
-    if (hasShrunk(files, links, last.bytes ?? 0)) {
-      await this.#hold(census, { since: last.at, files, percent: Math.round(100 * (1 - links / files)) });
+    const newer = census.sample.filter(([, , modified = 0]) => Math.floor(modified) > last.at);
+    const left = links - (census.files * newer.length) / Math.max(1, census.sample.length);
+    const isRewritten = 2 * left < files && files - left >= CHANGED_FILES_MIN;
+    if (isRewritten || hasShrunk(files, links, last.bytes ?? 0)) {
+      await this.#hold(census, { since: last.at, files, percent: Math.round(100 * (1 - left / files)) });
     }
   }
 

@@ -38,6 +38,8 @@ export interface Delivery {
   /** The source may be out of date (I14) or lack files, so a destination must not apply counts of its own. */
   readonly keepsAll?: boolean;
   readonly expiresOthers: boolean;
+  /** The transfer did not fit, so the expiry frees all that it can. */
+  readonly needsRoom?: boolean;
 }
 
 /** What a destination has told of the place where it lies. */

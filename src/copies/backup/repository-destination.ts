@@ -111,7 +111,7 @@ export class RepositoryDestination implements Destination {
 
   /** A new pool must not expire the history of the machine that it replaces, unless the operator has said so. */
   async expire(
-    { transfer, keep, expiresOthers }: Delivery,
+    { transfer, keep, expiresOthers, needsRoom }: Delivery,
     { goodState, damage }: Pick<Backup, 'goodState' | 'damage'>,
   ): Promise<Delivered> {
     const all = await this.repository.points();
@@ -138,7 +138,10 @@ export class RepositoryDestination implements Destination {
       return (isIncomplete ? newest : last).includes(String(number));
     };
     const unneeded = old.filter((point) => !mayBeNeeded(point));
-    const { expired, notes } = await this.#remove(unneeded.filter((point) => !isLastCopy(point)));
+    const { expired, notes } = await this.#remove(
+      unneeded.filter((point) => !isLastCopy(point)),
+      needsRoom,
+    );
     const staying = unneeded.filter(isLastCopy).map(({ number }) => String(number));
     if (staying.length > 0) {
       notes.push(

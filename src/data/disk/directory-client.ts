@@ -26,6 +26,9 @@ const PAUSE_MS = 20;
 /** The size of a write without and with a limit on the bandwidth. */
 const WRITE_BYTES = 8 * MiB;
 const PACED_BYTES = 64 * KiB;
+/** An object can shrink or be repaired only by a new copy. This is room for a few, but a tiny disk gives less. */
+const RESERVE_BYTES = 48 * MiB;
+const RESERVE_SHARE_MAX = 1 / 4;
 
 interface DirectoryOptions {
   readonly address: string;
@@ -84,6 +87,7 @@ export class DirectoryClient implements VersionedClient {
       const temporary = `${TEMPORARY}/${stem}-${Buffer.from(random.bytes(8)).toString('hex')}`;
       try {
         await this.#write(temporary, content, options);
+        await this.#checkReserve(options);
         await this.#removeTemporary(stem, temporary);
         await this.#publish(temporary, key, content);
         return await this.held.checkMounted();
@@ -95,7 +99,7 @@ export class DirectoryClient implements VersionedClient {
         if (code === 'ENOSPC' || code === 'EDQUOT') {
           throw new OperatingError('ENOSPC', "the backup's disk is full", {
             disk,
-            hint: 'Free space on it, or keep fewer points.',
+            hint: 'Free space on it, or keep fewer points. It needs room for the last point and the new data together.',
           });
         }
         if (code !== 'ENOENT' && code !== 'ESTALE') throw thrown;
@@ -124,6 +128,16 @@ export class DirectoryClient implements VersionedClient {
       await held.call('sync', path, (io) => io.sync(file));
       await held.call('sync', path, (io) => io.dropCache(file));
     });
+  }
+
+  /** It follows the write, so that it also counts the writes beside this one. */
+  async #checkReserve({ reserveShare = 0 }: WriteOptions): Promise<void> {
+    if (reserveShare === 0) return;
+    const [totalBytes, freeBytes] = await this.held.call<readonly [number, number]>('measure', '', (io, disk) =>
+      io.capacity(disk),
+    );
+    const reserveBytes = Math.min(RESERVE_BYTES, RESERVE_SHARE_MAX * totalBytes);
+    if (freeBytes < reserveShare * reserveBytes) refuse('ENOSPC', 'only the reserve is left');
   }
 
   async #publish(temporary: string, key: string, content: readonly Uint8Array[]): Promise<void> {

@@ -246,3 +246,25 @@ t.test('the base outlasts a directory that is gone or replaced, and the removal 
   t.has(await nas.copy(), { expired_points: 0 });
   t.same(await nas.perform(undefined, (work) => nas.remove('b', false, work)), [snapshot]);
 });
+
+t.test('half of the files count if they had nearly all the data', async (t) => {
+  const { nas } = await filled(t, 55);
+  for (let at = 0; at < 60; at++) await nas.write(`sidecar${at}`, 0);
+  await nas.copy();
+  await remove(nas, 55);
+  t.has(await nas.copy(), { expired_points: 0 });
+});
+
+t.test('a backup that is added again notices that the files were rewritten', async (t) => {
+  const { world, nas } = await filled(t, 55);
+  const copyAnew = async () => {
+    await nas.perform(undefined, (work) => nas.remove('b', false, work));
+    await nas.define({ keep }, STORE);
+    return nas.copy();
+  };
+  t.has(await copyAnew(), { expired_points: 1 });
+  await world.pass(60_000);
+  await remove(nas, 55);
+  await fill(nas, 55);
+  t.has(await copyAnew(), { expired_points: 0 });
+});

@@ -1,12 +1,14 @@
 /** Opens a backup by its address. The command contacts the destination itself, so it needs no pool. */
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
+import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import type { BackupReader } from '../../../copies/backup/browse/backup-reader.js';
 import type { DestinationAccess } from '../../../copies/backup/definitions.js';
 import type { DestinationOptions } from '../../../copies/backup/destination.js';
 import { Meter } from '../../../copies/backup/meter.js';
 import { normaliseDestination, openDestination } from '../../../copies/backup/open-destination.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { Session } from '../../shared/command.js';
 import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
 import { progressBar } from './transfers.js';
@@ -43,7 +45,10 @@ export async function accessTo(
   }
   const credentials = ownCredentials(session, address);
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
-  const found = await findRepository({ ...directOptions(), address, credentials });
+  const found = await findRepository({ ...directOptions(), address, credentials }).catch((thrown: unknown) => {
+    if (!isDirectoryAddress(address) || !isErrno(thrown, 'EACCES')) throw thrown;
+    return refuse('EACCES', asOperatingError(thrown).message, `Use sudo, or have root let you read ${address}.`);
+  });
   return { address: found.address, credentials, key: await unlock(session, found.header, file) };
 }
 

@@ -111,7 +111,11 @@ export class TreeWriter {
     try {
       return step();
     } catch (thrown) {
-      this.tally.problem(shownPath({ path }), asOperatingError(thrown).message);
+      const { code, message } = asOperatingError(thrown);
+      // No later extraction could complete a tree that has got its name.
+      if (code === 'ENOSPC' || code === 'EDQUOT')
+        refuse(code, `there is no room for ${shownPath({ path })}`, 'Make room, or choose less with --path.');
+      this.tally.problem(shownPath({ path }), message);
       return undefined;
     }
   }

@@ -213,7 +213,9 @@ export class Expiry {
           if (isSparse) sparse.push({ ...pack, generations });
         });
       }
-      await inParallel(sparse, limits.UPLOADS_MAX, (pack) => this.#rewrite(pack, marks).catch(this.#postpone));
+      // A full repository may have room for only one.
+      const rewritesMax = this.isThorough ? 1 : limits.UPLOADS_MAX;
+      await inParallel(sparse, rewritesMax, (pack) => this.#rewrite(pack, marks).catch(this.#postpone));
     }
   }
 

@@ -141,7 +141,7 @@ export async function readHeader(objects: Objects): Promise<RepositoryHeader | u
     throw objects.failure(
       'ENOTEMPTY',
       'the address holds other objects, and no backup',
-      'Check the address. A new backup needs an empty prefix or directory.',
+      'Check the address, as the backup may be in a directory below it. A new backup needs an empty prefix or directory.',
     );
   }
   return undefined;

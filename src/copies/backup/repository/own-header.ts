@@ -64,7 +64,7 @@ export async function headerFor(
     throw objects.failure(
       'EXDEV',
       'the address now holds another backup',
-      'Check the address, or remove the backup and add it again.',
+      'Check the address, and that the right disk is mounted. To use what is there now, add the backup with --replace.',
     );
   }
   throw objects.failure('EACCES', 'wrong key for this backup, or its header was altered');

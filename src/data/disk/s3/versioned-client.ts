@@ -9,6 +9,8 @@ export interface WriteOptions {
   readonly pace?: ((bytes: number) => Promise<void>) | undefined;
   /** A bucket with Object Lock refuses even a small body without a checksum. */
   readonly needsChecksum?: boolean;
+  /** The share of its reserve that a directory must still have free afterwards. A bucket has no known size. */
+  readonly reserveShare?: number | undefined;
 }
 
 export type RetentionMode = 'GOVERNANCE' | 'COMPLIANCE';

@@ -239,6 +239,19 @@ t.test('the files outlast a power cut', asRoot, async (t) => {
   }
 });
 
+t.test('an extraction that did not fit can be repeated', asRoot, async (t) => {
+  const to = await scratch(t);
+  const backup = await backupOf([top(), node(2, 'd', 'directory'), ...file(3, 'a', noise(1, 2_000_000), 2)]);
+  await run('mount', ['-t', 'tmpfs', '-o', 'size=1M', 'none', to]);
+  try {
+    await t.rejects(extracted(readerOf(backup), to), { code: 'ENOSPC' });
+    await run('mount', ['-o', 'remount,size=3M', to]);
+    t.has(await extracted(readerOf(backup), to), { files: 1, problem_count: 0 });
+  } finally {
+    await run('umount', [to]);
+  }
+});
+
 t.test('one extraction at a time', async (t) => {
   const to = await scratch(t);
   const other = await Target.open(to, new Tally(() => undefined));

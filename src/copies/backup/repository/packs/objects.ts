@@ -134,8 +134,10 @@ export class Objects {
   }
 
   /** @throws OperatingError EEXIST */
-  async create(key: string, content: readonly Uint8Array[]): Promise<void> {
-    await this.#call(() => this.client.create(key, content, { pace: this.options.throttle, needsChecksum: true }));
+  async create(key: string, content: readonly Uint8Array[], reserveShare?: number): Promise<void> {
+    await this.#call(() =>
+      this.client.create(key, content, { pace: this.options.throttle, needsChecksum: true, reserveShare }),
+    );
     this.traffic.sentBytes += lengthOf(content);
     this.onChange?.({ key, bytes: lengthOf(content) }, 1);
   }

@@ -122,7 +122,11 @@ export class PackBuilder {
     to: PackSink,
     id: PackId,
     ranges: Ranges,
-    { first, copies }: { readonly first: number; readonly copies: number },
+    {
+      first,
+      copies,
+      reserveShare,
+    }: { readonly first: number; readonly copies: number; readonly reserveShare?: number },
   ): Promise<number> {
     this.#encode();
     await this.#encoding.below(1);
@@ -133,7 +137,7 @@ export class PackBuilder {
     for (let generation = first; generation < first + copies; generation++) {
       const body = [await this.sealer.sealBlock(packKey(id, generation), index), ...frames];
       const content = [...body, ...parityOf(body, to.parityShards)];
-      await to.objects.create(packKey(id, generation), content);
+      await to.objects.create(packKey(id, generation), content, reserveShare);
       bytes += lengthOf(content);
     }
 
@@ -186,7 +190,14 @@ export class PackWriter {
     if (this.#open === undefined) return;
     const { id, builder } = this.#open;
     this.#open = undefined;
-    const upload = builder.upload(this.store, id, [0, builder.contentBytes], { first: 0, copies: this.copies });
+    // A tree or a little data may take half of the reserve, so that a run can still record deletions.
+    const isBulk = this.frameBytes === DATA_FRAME_BYTES && builder.contentBytes >= ENCODE_BYTES;
+    const reserveShare = isBulk ? 1 : 0.5;
+    const upload = builder.upload(this.store, id, [0, builder.contentBytes], {
+      first: 0,
+      copies: this.copies,
+      reserveShare,
+    });
     this.#uploads.add(upload.then((bytes) => (this.uploadedBytes += bytes)));
   }
 
