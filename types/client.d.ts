@@ -3447,6 +3447,8 @@ export interface Operations {
         pool?: string | null;
         /** The directories of that pool which it holds. Only a repository knows them. */
         paths?: ReadonlyArray<string>;
+        /** Points with the same id leave out the same files, and one without leaves out none. */
+        exclusions_id?: string;
         /** Most files had vanished or changed since this time, and nobody had confirmed that. */
         unconfirmed_since?: number;
         /** Whether the backup's last check has found it incomplete. */
@@ -3525,6 +3527,8 @@ export interface Operations {
         pool?: string | null;
         /** The directories of that pool which it holds. Only a repository knows them. */
         paths?: ReadonlyArray<string>;
+        /** Points with the same id leave out the same files, and one without leaves out none. */
+        exclusions_id?: string;
         /** Most files had vanished or changed since this time, and nobody had confirmed that. */
         unconfirmed_since?: number;
         /** Whether the backup's last check has found it incomplete. */
