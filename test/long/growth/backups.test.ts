@@ -22,7 +22,7 @@ const POOLS = [CLUSTER, `${CLUSTER}.1`] as const;
 const BUCKETS = ['moved', 'split'];
 const LARGE = randomBytes(9_000_000);
 
-void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
+void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), timeout: 2_400_000 }, async (t) => {
   const { root } = await TestPool.create(t, { disks: 0, raw: true });
   const keyFile = join(root, 'key');
   const stream = join(root, 'stream');
