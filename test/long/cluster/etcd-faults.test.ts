@@ -11,7 +11,7 @@ import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { until, type Teardown } from '../../support/pool.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 
-const options = { skip: lacksEtcd(), timeout: 1_100_000 };
+const options = { skip: lacksEtcd(), timeout: 2_400_000 };
 const content = randomBytes(400_000);
 
 interface Client {

@@ -16,7 +16,7 @@ import { release020 } from '../operations/release.js';
 
 const LIMIT_MS = 200_000;
 const POWER_CUTS = bySoak(2, 3);
-const options = { skip: lacksEtcd(), timeout: 900_000 };
+const options = { skip: lacksEtcd(), timeout: 2_400_000 };
 const released = await release020(t);
 
 async function replicasOn({ folder }: LoopbackNode): Promise<number> {

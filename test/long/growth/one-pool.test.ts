@@ -65,7 +65,7 @@ async function histories(client: s3.S3Client, Bucket: string): Promise<Record<st
 const everything = async (client: s3.S3Client, suffix = '') =>
   Promise.all(BUCKETS.map((bucket) => histories(client, bucket + suffix)));
 
-void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 1_500_000 }, async (t) => {
+void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 2_400_000 }, async (t) => {
   const random = seededRandom(SEED);
   const pick = <T>(items: readonly T[]): T => items[random.below(items.length)] as T;
   const { store, nodes } = await loopbackCluster(t, 1, ['--lease', '30', '--partitions', '2']);

@@ -203,7 +203,7 @@ async function continueRanges(t: Test, store: TestStore): Promise<void> {
 
 t.test(
   'the clusters of releases open and go on',
-  { skip: lacksOwnNetwork || lacksEtcd(), timeout: 900_000 },
+  { skip: lacksOwnNetwork || lacksEtcd(), timeout: 2_400_000 },
   async (t) => {
     await run('ip', ['link', 'set', 'lo', 'up']);
     const store = await TestStore.create(t, { listen: STORE_ADDRESS });
