@@ -51,8 +51,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Disk {{ $labels.disk }} of pool {{ $labels.pool }} is offline.'
-          description:
-            'Reconnect or replace {{ $labels.path }}{{ with $labels.serial }} (serial number {{ . }}){{ end }}.'
+          description: 'Reconnect or replace {{ $labels.path }}{{ with $labels.serial }} (serial number {{ . }}){{ end }}.'
       - alert: OstrakaDiskSmartFailing
         expr: (ostraka_disk_smart_failing == 1) * on (instance, pool, disk) group_left (path, serial) ostraka_disk_info
         labels:
