@@ -160,8 +160,9 @@ export class BackupRun {
       this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
     }
     for (const { message } of risks) this.#notes.add(message);
-    if (backup.exclude !== undefined && backup.census?.files === 0)
+    if (backup.exclude !== undefined && backup.census?.files === 0) {
       this.#notes.add('The patterns leave no file to copy.');
+    }
     const massChange = this.#massChangeText;
     if (massChange !== undefined) this.#notes.add(massChange);
 

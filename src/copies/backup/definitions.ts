@@ -1,4 +1,5 @@
 /** Stores each backup of a pool, with the results of its runs, as JSON in a row of the index. */
+import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import type { StoredSecrets } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';

@@ -113,8 +113,9 @@ export class TreeWriter {
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       // No later extraction could complete a tree that has got its name.
-      if (code === 'ENOSPC' || code === 'EDQUOT')
+      if (code === 'ENOSPC' || code === 'EDQUOT') {
         refuse(code, `there is no room for ${shownPath({ path })}`, 'Make room, or choose less with --path.');
+      }
       this.tally.problem(shownPath({ path }), message);
       return undefined;
     }
