@@ -29,8 +29,8 @@ import { watchOwnership } from './part-record.js';
 import { spellingWarnings } from './path-warnings.js';
 
 /**
- * An interrupted transfer that does not fit into a mirror is dropped once the present files need less than this share of
- * its room. For a repository any saving is enough, because the next transfer reuses the chunks.
+ * An interrupted transfer that does not fit into a mirror is dropped once the present files need less than this share
+ * of its room. For a repository any saving is enough, because the next transfer reuses the chunks.
  */
 const SMALLER_SHARE = 0.9;
 /**

@@ -134,7 +134,7 @@ const forget = remoteCommand('forget', "remove points in time from a backup's re
   help: `
 A damaged point still restores its other files, and this command gives those up.
 It frees their space at once. Without --last-copy, a point stays unless a later
-intact point of the same pool holds its directories, and has no other exclusions.`,
+intact point of the same pool holds its directories, with no other exclusions.`,
   examples: ['photos cloud 17 19 --yes', 'photos cloud --damaged --yes'],
 }).action(
   async ({ output, pool, open, usage }, { backup: name, point: points = [], damaged = false, lastCopy, yes }) => {
