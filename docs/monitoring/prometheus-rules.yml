@@ -44,8 +44,8 @@ groups:
           description: 'Reconnect or replace the missing disks now.'
       - alert: OstrakaDiskOffline
         expr: >-
-          (ostraka_disk_state{state="offline"} == 1 unless ignoring (state) ostraka_disk_taken_offline == 1) * on
-          (instance, pool, disk) group_left (path, serial) ostraka_disk_info
+          (ostraka_disk_state{state="offline"} == 1 unless ignoring (state) ostraka_disk_taken_offline == 1)
+          * on (instance, pool, disk) group_left (path, serial) ostraka_disk_info
         for: 1m
         labels:
           severity: warning
@@ -114,9 +114,7 @@ groups:
           summary: 'Pool {{ $labels.pool }} has had no successful scrub for {{ $value | humanizeDuration }}.'
           description: 'Run "ostraka scrub {{ $labels.pool }}".'
       - alert: OstrakaNeverScrubbed
-        expr:
-          ostraka_job_last_success_timestamp_seconds{kind="scrub"} == 0 and ignoring (kind) ostraka_open_seconds > 40 *
-          86400
+        expr: ostraka_job_last_success_timestamp_seconds{kind="scrub"} == 0 and ignoring (kind) ostraka_open_seconds > 40 * 86400
         labels:
           severity: warning
         annotations:
@@ -169,8 +167,8 @@ groups:
           description: "The daemon's log has the cause."
       - alert: OstrakaS3Errors
         expr: >-
-          sum without (status) (rate(ostraka_s3_responses_total{status="5xx"}[5m])) / sum without (status)
-          (rate(ostraka_s3_responses_total[5m])) > 0.05
+          sum without (status) (rate(ostraka_s3_responses_total{status="5xx"}[5m]))
+          / sum without (status) (rate(ostraka_s3_responses_total[5m])) > 0.05
         for: 10m
         labels:
           severity: warning
