@@ -237,8 +237,7 @@ export class RepositoryDestination implements Destination {
     const { address, options } = this;
     if (address === undefined || !isDirectoryAddress(address)) return undefined;
     const directory = await HeldDirectory.open(address, options.clock, options.signal);
-    const measuring = directory.call<readonly [number, number]>('measure', '', (io, disk) => io.capacity(disk));
-    const [, freeBytes] = await measuring.finally(() => directory.close());
+    const { freeBytes } = await directory.capacity().finally(() => directory.close());
     return { freeBytes };
   }
 

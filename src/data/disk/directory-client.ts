@@ -133,9 +133,7 @@ export class DirectoryClient implements VersionedClient {
   /** It follows the write, so that it also counts the writes beside this one. */
   async #checkReserve({ reserveShare = 0 }: WriteOptions): Promise<void> {
     if (reserveShare === 0) return;
-    const [totalBytes, freeBytes] = await this.held.call<readonly [number, number]>('measure', '', (io, disk) =>
-      io.capacity(disk),
-    );
+    const { totalBytes, freeBytes } = await this.held.capacity();
     const reserveBytes = Math.min(RESERVE_BYTES, RESERVE_SHARE_MAX * totalBytes);
     if (freeBytes < reserveShare * reserveBytes) refuse('ENOSPC', 'only the reserve is left');
   }

@@ -10,10 +10,10 @@ export const MEMORY_CHECK_INTERVAL_MS = 250;
  */
 export const MEMORY_GARBAGE_BYTES_MAX = 10 * MiB;
 /**
- * Replaces that in the processes of a cluster. Their heaps hold the AWS SDK, so a collection takes several times as
- * long.
+ * Replaces that on a machine with ample memory, and in the processes of a cluster. Their heaps hold the AWS SDK, so a
+ * collection takes several times as long.
  */
-export const CLUSTER_GARBAGE_BYTES_MAX = 56 * MiB;
+export const AMPLE_GARBAGE_BYTES_MAX = 56 * MiB;
 /** With this much memory, every process has the larger limit. */
 export const AMPLE_MEMORY_BYTES = 2 * GiB;
 

@@ -11,7 +11,7 @@ import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import {
   AMPLE_MEMORY_BYTES,
-  CLUSTER_GARBAGE_BYTES_MAX,
+  AMPLE_GARBAGE_BYTES_MAX,
   MEMORY_CHECK_INTERVAL_MS,
   MEMORY_GARBAGE_BYTES_MAX,
 } from './limits.js';
@@ -75,7 +75,7 @@ const ownMemory: ProcessMemory = {
 /** Starts watching the memory. Returns the function that stops it. */
 export function keepMemory(
   clock: Clock,
-  garbageBytes = ownMemoryBytes() < AMPLE_MEMORY_BYTES ? MEMORY_GARBAGE_BYTES_MAX : CLUSTER_GARBAGE_BYTES_MAX,
+  garbageBytes = ownMemoryBytes() < AMPLE_MEMORY_BYTES ? MEMORY_GARBAGE_BYTES_MAX : AMPLE_GARBAGE_BYTES_MAX,
   memory: ProcessMemory = ownMemory,
 ): Cancel {
   const cancels = [watchBuffers(clock, garbageBytes, memory), restWhenQuiet(clock, memory)];

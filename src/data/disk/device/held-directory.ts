@@ -124,6 +124,13 @@ export class HeldDirectory {
     }));
   }
 
+  async capacity(): Promise<{ totalBytes: number; freeBytes: number }> {
+    const [totalBytes, freeBytes] = await this.call<readonly [number, number]>('measure', '', (io, disk) =>
+      io.capacity(disk),
+    );
+    return { totalBytes, freeBytes };
+  }
+
   async syncDirectory(path: string): Promise<void> {
     await this.call('sync', path, (io, disk) => io.syncDirectory(disk, path)).catch((thrown: unknown) => {
       // Some network file systems lack the call, because their servers change names synchronously.
