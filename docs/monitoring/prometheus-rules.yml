@@ -175,3 +175,35 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the S3 requests to pool {{ $labels.pool }} fail.'
           description: "The daemon's log has the cause. A status of 503 means that a limit on load was reached."
+      - alert: OstrakaClusterFailing
+        expr: max without (instance) (ostraka_cluster_health{health="failing"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Cluster {{ $labels.pool }} fails some requests.'
+          description: 'Run "ostraka status {{ $labels.pool }} --all" for the cause and the remedy.'
+      - alert: OstrakaClusterDegraded
+        expr: min without (instance, health) (ostraka_cluster_health{health="good"}) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Cluster {{ $labels.pool }} needs attention.'
+          description: 'Run "ostraka status {{ $labels.pool }} --all" for the cause and the remedy.'
+      - alert: OstrakaClusterSpaceLow
+        expr: min without (instance) (ostraka_cluster_free_bytes / ostraka_cluster_usable_bytes) < 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Cluster {{ $labels.pool }} has {{ $value | humanizePercentage }} of its space left.'
+          description: 'Delete objects or snapshots, or add disks or a host.'
+      - alert: OstrakaHostDiskOffline
+        expr: min without (instance) (ostraka_cluster_host_disk_online) == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Disk {{ $labels.path }} of host {{ $labels.host }} is offline.'
+          description: 'Run "ostraka disk list {{ $labels.pool }}@{{ $labels.host }}".'

@@ -59,3 +59,9 @@ export const FACT_HALF_CHARACTERS = 8;
 export const FILE_FACTS_MAX = 5000;
 /** These fit one row of about 230 KiB. Beyond it, the pool forgets those that files have named least recently. */
 export const RECORDED_FACTS_MAX = 10_000;
+
+/**
+ * The scheduled snapshots of two partitions are up to 15 s apart. The source keeps the moved keys for this long after
+ * the target's.
+ */
+export const SNAPSHOT_GAP_MS = 20_000;

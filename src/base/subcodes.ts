@@ -6,4 +6,8 @@ export const SUBCODES = {
   nameOfDeletedUser: 'name-of-deleted-user',
   /** EPROTO: by this machine's clock, the server's certificate is not valid yet, or no longer. */
   outsideValidity: 'certificate-outside-validity',
+  /** ENOENT: the path is not in this pool. In a cluster, another partition may have it. */
+  notHere: 'not-here',
+  /** EPROTO: the answer is not that of the admin API, and may be that of a proxy. */
+  foreignAnswer: 'foreign-answer',
 } as const;

@@ -65,6 +65,7 @@ export function hostFiles({ config }: Folders, cluster: string) {
     settings: at('host.json'),
     hosts: at('hosts.json'),
     members: at('members'),
+    moves: at('moves.json'),
     invitation: at('invitation'),
     authority: at('ca.crt'),
     authorityKey: at('ca.key'),

@@ -51,5 +51,5 @@ export const ACCOUNTS_TRUST_MS = 1500;
 export const ETCD_MEMBERS_REREAD_MS = 1000;
 /** The time limit of a defragmentation, which copies at most etcd's quota of 2 GiB. */
 export const ETCD_DEFRAGMENT_MS = 300_000;
-/** A leader reads the states of the hosts this often, for its alerts and for `doctor`. */
-export const HOSTS_REREAD_MS = 5000;
+/** A leader reads the states of the hosts and of etcd's members this often, for its alerts. */
+export const MACHINES_REREAD_MS = 15_000;

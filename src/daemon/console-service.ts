@@ -55,7 +55,7 @@ const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid
 /** Returns the partition on whose socket a request of the console's operator is sent. @throws OperatingError EINVAL */
 function partitionFor({ operation: { route }, request }: Call, chosen: number): number {
   // Only partition 0 applies such a change to all partitions, and a store may have another number there.
-  if (route === 'stores' && chosen !== 0) {
+  if (route === 'stores' && chosen !== 0 && request.on_host === undefined) {
     throw new OperatingError('EINVAL', 'the stores belong to the whole cluster', {
       hint: 'Choose partition 0 to change them.',
     });

@@ -22,7 +22,6 @@ import { connectEtcd } from '../cluster/etcd/connect.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { LOGS_BYTES_MAX } from '../cluster/log/limits.js';
 import { Peers } from '../cluster/peers/peers.js';
-import { followHostProblems } from '../cluster/registry/hosts.js';
 import { partitionsSharing } from '../cluster/registry/log-etcds.js';
 import { resign } from '../cluster/registry/node-session.js';
 import { openLeadership } from '../cluster/registry/split-leadership.js';
@@ -145,7 +144,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   });
 
   const socketOf = (service: string): string => serviceSocket(folders, pool, service);
-  const hostProblems = await followHostProblems(kv, systemClock);
+  const shared = await sharedWithLeader(view, clusterKeys, partition, kv);
   const front = new PartitionFront({
     cluster: name,
     leadership,
@@ -153,7 +152,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     peers,
     masterKey: clusterKeys?.exportMaster(),
     socketOf,
-    shared: sharedWithLeader(view, clusterKeys, partition, hostProblems),
+    shared,
     refusal: () => whenFull.refusal,
     nodeSocket: (each) => poolPaths(ownFolders(), partitionName(name, each)).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,

@@ -1,5 +1,6 @@
 /** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
 import type { Host } from '../admin/api/host.js';
+import { partOf } from '../admin/snapshots/parts.js';
 import type { Task } from '../base/tasks/task.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
@@ -43,6 +44,7 @@ export function createSchedules(
       index: pool.index,
       store: snapshots,
       inherited: front?.shared?.schedule,
+      createPart: front && (async (name, identity) => snapshots.createPart(name, true, await partOf(front, identity))),
       tasks: tasks.group(dependencies),
       gate,
       bases: () => schedules.backups.neededSnapshots(),

@@ -34,6 +34,7 @@ import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Tasks } from './paged-task.js';
 import type { Scope } from '../../pool/config/cluster-settings.js';
 import type { Layout } from '../../base/data/bucket-layout.js';
+import type { PartitionTasks } from './partition-tasks.js';
 
 export const stopProgressSchema = v.object({
   /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
@@ -106,7 +107,8 @@ export interface ServerControl {
 /** All partitions and nodes of a cluster, as any node reaches them. */
 export interface WholeCluster extends ReceiverStore {
   /** Changes what the cluster's name stands for, if `wanted` is given. */
-  scope(wanted: Scope | undefined): Promise<{ cluster: string; partitions: number; scope: Scope }>;
+  scope(wanted: Scope | undefined): Promise<{ cluster: string; partitions: number; scope: Scope; fans_out: true }>;
+  readonly tasks: Pick<PartitionTasks, 'more'>;
   status(): Promise<Whole.ClusterStatus>;
   audit(request: Whole.ClusterAuditRequest): Promise<Whole.ClusterAudit>;
   events(request: Whole.ClusterEventsRequest): Promise<Whole.ClusterEvents>;
@@ -131,6 +133,8 @@ export interface RestOfCluster {
   /** Returns the primary partition of a bucket, or undefined if the cluster has none of this name. */
   partitionOf(bucket: string): Promise<number | undefined>;
   movedBuckets(): MovedBuckets;
+  /** It changes whenever a bucket is created or its keys move. */
+  mapRevision(): Promise<number>;
   /** Lists the buckets that a user owns in the other partitions. */
   bucketsOf(user: string): Promise<string[]>;
 }

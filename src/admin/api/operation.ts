@@ -4,6 +4,7 @@
  */
 import * as v from 'valibot';
 import { about, type Infer } from '../../base/data/schemas.js';
+import type { OperatingError } from '../../base/errors.js';
 import type { Origin, Host, Service } from './host.js';
 
 export type Fields = Readonly<Record<string, unknown>>;
@@ -33,6 +34,8 @@ export interface DefinitionRoute<Request, Answer> {
   readonly others?: (answer: Answer) => Partial<Request>;
   /** The option that a command needs when it is repeated. */
   readonly repeatsWith?: string;
+  /** With `all_partitions`, each partition gives its own answer instead. */
+  readonly otherwise?: 'each';
   /** Without it, the first answer counts. */
   readonly merge?: (answers: readonly Answer[], request: Request) => Answer;
 }
@@ -50,8 +53,8 @@ type Route<Request, Answer> =
   /** The partition that was asked answers, and the others have nothing to add. */
   | 'one'
   /**
-   * Each partition has an answer of its own. A command for the whole cluster asks one after another, and shows them
-   * side by side.
+   * Each partition has an answer of its own. With `all_partitions`, the node asks all of them: together, or in turn if
+   * the operation has steps.
    */
   | 'each'
   | DefinitionRoute<Request, Answer>
@@ -61,10 +64,31 @@ type Route<Request, Answer> =
   | 'stores'
   /**
    * The bucket's partition answers. With `creates`, a bucket that does not exist is given to the emptiest partition.
+   * `otherwise` is the route of a request that names no bucket.
    */
-  | { readonly bucket: (request: Request) => string | undefined; readonly creates?: true }
-  /** All partitions answer. */
-  | { readonly merge: (answers: readonly Answer[], request: Request) => Answer };
+  | { readonly bucket: (request: Request) => string | undefined; readonly creates?: true; readonly otherwise?: 'each' }
+  /** All partitions answer. `unanswered` stands in for one that has failed, which otherwise fails the request. */
+  | {
+      readonly merge: (answers: readonly Answer[], request: Request) => Answer;
+      readonly unanswered?: (partition: number, error: OperatingError, request: Request) => Answer;
+    };
+
+/** The partitions of a cluster, as a request for all of them reaches them. */
+export interface Partitions {
+  /** It grows when a partition is added. */
+  readonly count: () => number;
+  /** Asks one partition to answer by itself. */
+  readonly ask: (partition: number, request: AnyRequest) => Promise<unknown>;
+  /** Some leaders may run a release that knows neither `SUBCODES.notHere` nor the identities of snapshots. */
+  readonly hasOlderNodes?: boolean;
+}
+
+/** What the partitions must agree on before any of them gets a request. */
+export interface Plan {
+  /** Returns the fields that differ for a partition. @throws OperatingError if it is to get no request */
+  readonly fieldsFor: (partition: number) => Fields;
+  readonly gaps?: readonly string[];
+}
 
 /** Only the fields that a rule names are recorded, so a secret stays out of the audit log. */
 interface AuditRule<Request, Answer> {
@@ -90,6 +114,8 @@ export interface Steps<Request, Answer> {
   readonly next: (answer: Answer, request: Request) => Fields | undefined;
   /** Combines the answers so far with the next one. */
   readonly join: (total: Answer, step: Answer) => Answer;
+  /** Returns the fields with which a step that has failed still gives its answer. */
+  readonly afterError?: (error: OperatingError) => Fields | undefined;
 }
 
 interface Declaration<On, Request, Answer> {
@@ -107,8 +133,14 @@ interface Declaration<On, Request, Answer> {
   /** Every token may send it, because a command needs the answer before its own requests. */
   readonly anyToken?: true;
   readonly audit?: AuditRule<Request, Answer>;
-  /** Only an operation on the process has none. */
+  /** Only an operation on the process may have none. */
   readonly route?: Route<Request, Answer>;
+  /** It precedes a request for all partitions. */
+  readonly plan?: (request: Request, partitions: Partitions) => Promise<Plan>;
+  /** If the partitions give different marks, keys may have moved to one that was already done, and all run once more. */
+  readonly mark?: (answer: Answer, request: Request) => string | undefined;
+  /** With `on_host`, a node passes it on to the store of a host. */
+  readonly onStore?: true;
   /** An operation on the process has the same effect on every node of a cluster. */
   readonly anyNode?: true;
   readonly steps?: Steps<Request, Answer>;

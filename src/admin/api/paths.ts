@@ -5,6 +5,7 @@ import { text, about, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { storedName } from '../../base/printable.js';
+import { SUBCODES } from '../../base/subcodes.js';
 import { respell } from '../../base/values/spellings.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
@@ -93,6 +94,7 @@ export async function lookUp(pool: Pool, path: string, what = 'file or directory
     const row = entry && (await metadataStore.inode(entry.ino));
     if (row === undefined) {
       throw new OperatingError('ENOENT', `the pool has no such ${what}`, {
+        subcode: SUBCODES.notHere,
         path,
         hint: "Give a path in the pool's mount, or a path from the root of the pool.",
       });

@@ -4,8 +4,9 @@ import { assert } from '../../base/assert.js';
 import { refuse } from '../../base/errors.js';
 import { fieldsOf } from '../monitoring/audit/filter.js';
 import type { Operation, Asked } from './operation.js';
+import { reachFieldsOf } from './reach.js';
 
-export type Listed = Pick<Operation, 'name' | 'request'>;
+export type Listed = Pick<Operation, 'name' | 'request' | 'route' | 'onStore'>;
 
 export class OperationTable<Op extends Listed = Operation> {
   readonly #byName: ReadonlyMap<unknown, Op>;
@@ -27,7 +28,8 @@ export class OperationTable<Op extends Listed = Operation> {
     const { verb, ...fields } = fieldsOf(message);
     const operation =
       this.get(verb) ?? refuse('EINVAL', 'the request is not valid at "verb": there is no such operation');
-    const { success, output, issues } = v.safeParse(v.strictObject(operation.request), fields);
+    const schema = v.strictObject({ ...operation.request, ...reachFieldsOf(operation) });
+    const { success, output, issues } = v.safeParse(schema, fields);
     if (success) return { operation, request: { verb: operation.name, ...output } };
     const [{ expected, input, message: reason }] = issues;
     let cause = reason;

@@ -1,7 +1,8 @@
 /** The fields that the requests about backups share. */
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
-import { refuse } from '../../base/errors.js';
+import { type OperatingError, refuse } from '../../base/errors.js';
+import { INCOMPLETE } from '../../copies/backup/results.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { credentialsSchema } from '../../copies/backup/definitions.js';
 import { isValidDestination } from '../../copies/backup/open-destination.js';
@@ -51,6 +52,7 @@ export const transfer = {
     verb: 'backup-more',
     next: ({ done }: TransferPage) => (done ? undefined : {}),
     join: (_: TransferPage, page: TransferPage) => page,
+    afterError: ({ code }: OperatingError) => (code === INCOMPLETE ? { incomplete: true } : undefined),
   },
 };
 

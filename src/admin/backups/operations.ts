@@ -98,6 +98,7 @@ const transferOperations = [
     name: 'backup-run',
     summary: 'Run a backup now',
     route: 'each',
+    mark: ({ outcome }) => outcome?.ran?.bucket_map,
     access: 'console',
     changes: true,
     request: {

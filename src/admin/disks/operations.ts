@@ -34,7 +34,7 @@ const directory = about('An empty directory of the server, or the address of a s
 const group = about('The group of disks, for storage classes.', v.optional(text));
 const newDisk = { directory, zone: v.nullish(text, null), group };
 const force = v.optional(flag, false);
-const changing = { changes: true, route: 'stores' } as const;
+const changing = { changes: true, route: 'stores', onStore: true } as const;
 
 /**
  * The operator has often just unplugged the old disk, and a drain must not try to copy from it.
@@ -78,6 +78,7 @@ export const diskOperations = [
     access: 'console-or-named',
     changes: false,
     route: 'stores',
+    onStore: true,
     request: newDisk,
     answer: spacePreviewSchema,
     run: ({ pool }, request) => previewNewDisk(pool, newDiskOf(request)),
@@ -183,6 +184,7 @@ export const diskOperations = [
     name: 'disk-smart-type',
     summary: "Set the device type with which smartctl reads a disk, and read the disk's SMART state",
     route: 'one',
+    onStore: true,
     access: 'named',
     changes: true,
     request: { disk, type: about("`auto`, or smartctl's type of a USB bridge, such as `sat`.", text) },
@@ -194,7 +196,7 @@ export const diskOperations = [
       const member = memberNamed(pool, request.disk);
       if (isStoreAddress(member.directory)) {
         throw new OperatingError('EINVAL', `disk ${member.number} is a store, and has no device`, {
-          hint: 'In a cluster, run the command on the host of the device, for its pool NAME-store.',
+          hint: 'In a cluster, name the host of the device, as in NAME@HOST.',
         });
       }
       const hardware = await events.setSmartType(member, type);

@@ -13,6 +13,7 @@ import { backupWarnings, overdueText, spanText, copiedText, runsText } from '../
 import type { DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { survivalSentence } from '../monitoring/api/survival-text.js';
+import type { ClusterProblem } from '../monitoring/api/whole-cluster.js';
 import { SCRUB_OVERDUE_SECONDS } from '../monitoring/events/limits.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
 import type { BootState } from '../../pool/config/units.js';
@@ -40,8 +41,7 @@ export interface Evidence {
   readonly backupKeys: ReadonlyMap<string, string>;
   /** Says of some disks and backups, by their addresses, why they will not last. */
   readonly fleeting?: ReadonlyMap<string, string>;
-  /** In a cluster: what is wrong with its hosts. */
-  readonly hosts?: readonly { readonly host: string; readonly message: string }[] | undefined;
+  readonly cluster?: { readonly name: string; readonly problems: readonly ClusterProblem[] } | undefined;
   /** Undefined if the pool's units and fstab do not decide what starts it. */
   readonly boot?: BootState | undefined;
   /** The addresses of the backups that are on other machines. */
@@ -65,15 +65,13 @@ const HISTORY_DAYS_MIN = 13;
 const NAMED_PATHS_MAX = 20;
 export const SUGGESTED_SCHEDULE = ['--hourly', '24', '--daily', '30', '--monthly', '12'] as const;
 
-const clusterOf = (partition: string): string => partition.replace(/\.\d+$/, '');
-
 const covered = (message: string): Verdict => ({ state: 'covered', message, command: null, action: null, cause: '' });
 
 function open(cause: string, message: string, command: string | null = null, action: Point['action'] = null): Verdict {
   return { state: 'open', message, command: command && `ostraka ${command}`, action, cause };
 }
 
-function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
+function redundancy({ status, now, fleeting, cluster }: Evidence): Verdict {
   const { pool, problems, disks_may_fail: spare = 0, survival } = status;
   const [worst] = problems;
   if (worst !== undefined) {
@@ -87,11 +85,10 @@ function redundancy({ status, now, fleeting, hosts = [] }: Evidence): Verdict {
     return open(cause, `The pool is ${status.health}. ${worst.message}`, `status ${pool}`, 'disks');
   }
 
-  const [troubledHost] = hosts;
-  if (troubledHost !== undefined) {
-    const { host, message } = troubledHost;
-    const cause = JSON.stringify([hosts, Math.floor(now / DAY_SECONDS)]);
-    return open(cause, `Host "${host}": ${message}`, `cluster status ${clusterOf(pool)}`);
+  const ofCluster = cluster?.problems[0];
+  if (cluster !== undefined && ofCluster !== undefined) {
+    const cause = JSON.stringify([cluster.problems, Math.floor(now / DAY_SECONDS)]);
+    return open(cause, ofCluster.message, `cluster status ${cluster.name}`);
   }
 
   const fleetingDisk = status.disks.find((disk) => fleeting?.has(disk.path));
@@ -331,8 +328,8 @@ function keyFile(evidence: Evidence, { name, key_file: file }: BackupReport): Ve
   return open(cause, message, `backup change-key ${evidence.status.pool} ${name} --new-key-file FILE`);
 }
 
-function alerts({ status, now, receivers, hosts }: Evidence): Verdict {
-  const cluster = status.cluster?.name ?? (hosts && clusterOf(status.pool));
+function alerts({ status, now, receivers, ...evidence }: Evidence): Verdict {
+  const cluster = status.cluster?.name ?? evidence.cluster?.name;
   const owner = cluster === undefined ? status.pool : `${cluster} --all`;
   if (typeof receivers === 'string') {
     return open('unknown', `The alert receivers cannot be read: ${receivers}.`, `alert list ${owner}`);

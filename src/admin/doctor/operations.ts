@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
-import { asOperatingError, orElse, refuse, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, type OperatingError, orElse, refuse } from '../../base/errors.js';
 import type { Backup } from '../../copies/backup/definitions.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
@@ -10,6 +10,7 @@ import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { digestOf } from '../../frontend/console/api/secrets.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { dismissedKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
+import { clusterOfPartition } from '../../pool/config/partition-name.js';
 import { readBootState } from '../../pool/config/units.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import type { Host } from '../api/host.js';
@@ -95,7 +96,10 @@ async function findings(host: Host): Promise<Finding[]> {
     scheduleFailure: scheduler.task.failure?.message,
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
-    hosts: host.cluster && (host.cluster.shared?.outages().hosts ?? []),
+    cluster: host.cluster && {
+      name: clusterOfPartition(status.pool, host.cluster.partition),
+      problems: (await host.cluster.shared?.problems()) ?? [],
+    },
     backupKeys,
     boot: host.isServer || host.cluster !== undefined ? undefined : await readBootState(status.pool),
     fleeting: await fleetingPlaces(host, status, addresses),
@@ -124,6 +128,11 @@ async function report({ pool, cluster }: Host, found: readonly Finding[]): Promi
 
 const route = { merge: (answers: readonly DoctorReport[]) => doctorReport(answers.flatMap(({ points }) => points)) };
 
+function unanswered(partition: number, { message }: OperatingError): DoctorReport {
+  const point = { id: 'partition', threat: 'disk', state: 'open', command: null, action: null, partition } as const;
+  return doctorReport([{ ...point, message: `This partition could not be examined: ${message}.` }]);
+}
+
 export const doctorOperations = [
   operation({
     name: 'doctor',
@@ -132,7 +141,7 @@ export const doctorOperations = [
     changes: false,
     request: {},
     answer: doctorReportSchema,
-    route,
+    route: { ...route, unanswered },
     run: async (host) => report(host, await findings(host)),
   }),
   operation({

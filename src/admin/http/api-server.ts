@@ -20,9 +20,10 @@ import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../frontend/s3/api/site.js';
 import { parseQuery } from '../../frontend/s3/protocol/request-uri.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { partitionSteps, reachFieldsOf } from '../api/reach.js';
 import { TOKEN_USER } from '../monitoring/audit/caller.js';
 import { fieldsOf } from '../monitoring/audit/filter.js';
-import { type Call, isChange, type Fields, type Asked } from '../api/operation.js';
+import { type Asked, type Call, type Fields, isChange, type Steps } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
 import { GATHERED_ITEMS_MAX, API_REQUESTS_MAX } from '../limits.js';
 import { scopeRefusal, requestRefusal } from '../tokens/scope.js';
@@ -102,7 +103,9 @@ export class ApiServer {
       throw new OperatingError('ENOENT', 'there is no such operation', { hint: `${API_PATH}openapi.json lists them.` });
     }
 
-    const types = isRead(request) ? queryTypes(operation) : undefined;
+    const types = isRead(request)
+      ? queryTypes({ ...operation, request: { ...operation.request, ...reachFieldsOf(operation) } })
+      : undefined;
     if (types === undefined && request.method !== 'POST') {
       return errorResponse(405, { code: 'EINVAL', message: `call "${name}" with POST` }, { allow: 'POST' });
     }
@@ -115,7 +118,9 @@ export class ApiServer {
   }
 
   async #run({ headers, client }: SiteRequest, token: Token, first: Asked): Promise<S3Response> {
-    const { steps, closesServers, json } = first.operation;
+    const { closesServers } = first.operation;
+    const steps = stepsOf(first);
+    const json = first.request.all_partitions === true ? undefined : first.operation.json;
     const caller = { uid: ownUid(), user: userOf(token), address: client.address };
     const task = steps && headers.has(TASK_HEADER) ? `${token.sha256} ${headers.get(TASK_HEADER)}` : undefined;
     let begun = false;
@@ -139,29 +144,37 @@ export class ApiServer {
 
   /** Takes all steps of long work, and joins their answers. */
   async #complete(first: Asked, send: (call: Asked) => Promise<unknown>, connection: AbortSignal): Promise<unknown> {
-    const { steps } = first.operation;
+    const steps = stepsOf(first);
     let total = await send(first);
     if (steps === undefined) return total;
+    // One page may have several steps of a partition.
+    if (first.request.all_partitions === true) total = steps.join({ items: [] }, total);
     for (;;) {
       const next = steps.next(total, first.request);
       if (next === undefined || connection.aborted) break;
       const step = await send(this.#options.table.parse({ ...next, verb: steps.verb }));
       total = steps.join(total, step);
-
-      const overlong = overlongList(total);
-      if (overlong === undefined) continue;
-      const { name, list } = overlong;
-      // A change must not be abandoned for the length of its report.
-      if (isChange(first)) {
-        total = { ...fieldsOf(total), [name]: list.slice(0, GATHERED_ITEMS_MAX) };
-      } else {
-        throw new OperatingError('E2BIG', `the answer has more than ${GATHERED_ITEMS_MAX} items`, {
-          hint: `Fetch it step by step, with the header ${TASK_HEADER}.`,
-        });
-      }
     }
     return total;
   }
+}
+
+/** Returns the steps of a request, whose joined answer stays within a bound. */
+function stepsOf(call: Asked): Steps<Fields, unknown> | undefined {
+  const own = call.operation.steps;
+  const steps = own && { ...own, join: (total: unknown, step: unknown) => bounded(own.join(total, step), call) };
+  return call.request.all_partitions === true ? (partitionSteps(steps) as Steps<Fields, unknown>) : steps;
+}
+
+/** @throws OperatingError E2BIG */
+function bounded(answer: unknown, call: Asked): unknown {
+  const overlong = overlongList(answer);
+  if (overlong === undefined) return answer;
+  // A change must not be abandoned for the length of its report.
+  if (isChange(call)) return { ...fieldsOf(answer), [overlong.name]: overlong.list.slice(0, GATHERED_ITEMS_MAX) };
+  throw new OperatingError('E2BIG', `the answer has more than ${GATHERED_ITEMS_MAX} items`, {
+    hint: `Fetch it step by step, with the header ${TASK_HEADER}.`,
+  });
 }
 
 /** Returns the first field of an answer that has too many items. */

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { HttpClient, readBody } from '../../base/net/http.js';
+import { SUBCODES } from '../../base/subcodes.js';
 import { API_PATH } from '../../frontend/console/api/messages.js';
 import { errorSchema, errorFrom } from '../../pool/process/error-message.js';
 import type { Verb, InputOf, AnswerOf } from '../operations.js';
@@ -104,7 +105,7 @@ export class AdminClient {
     throw new OperatingError(
       'EPROTO',
       `${this.#base.origin} answered with the status ${status}, and not as the admin API does`,
-      { hint: "Give the console's address, and not that of the S3 server." },
+      { hint: "Give the console's address, and not that of the S3 server.", subcode: SUBCODES.foreignAnswer },
     );
   }
 }

@@ -2,6 +2,7 @@
 import { toJsonSchema, type JsonSchema } from '@valibot/to-json-schema';
 import * as v from 'valibot';
 import { API_PATH } from '../../frontend/console/api/messages.js';
+import { reachFieldsOf } from '../api/reach.js';
 import { fieldsOf } from '../monitoring/audit/filter.js';
 import { uuid } from '../../base/data/schemas.js';
 import { errorSchema } from '../../pool/process/error-message.js';
@@ -48,8 +49,9 @@ export function queryTypes({ changes, request, steps, name }: Operation): Readon
   return changes === false && arePlain && !isLaterStep ? types : undefined;
 }
 
-/** Says which tokens may call an operation. */
-export function accessText({ name, access, changes, discloses, extraScope }: Operation): string {
+/** Says which tokens may call an operation, and how far it can reach. */
+export function accessText(operation: Operation): string {
+  const { name, access, changes, discloses, extraScope } = operation;
   const sentences: string[] = [];
   if (ACCESS[access].named) sentences.push(`The token's scope must name \`${name}\`.`);
   if (extraScope !== undefined) {
@@ -61,6 +63,8 @@ export function accessText({ name, access, changes, discloses, extraScope }: Ope
   }
   if (changes === true || discloses === true) sentences.push('A read-only token is refused.');
   if (typeof changes === 'function') sentences.push('A read-only token may send only requests that change nothing.');
+  const reach = Object.keys(reachFieldsOf(operation));
+  if (reach.length > 0) sentences.push(`In a cluster, it also takes \`${reach.join('` or `')}\`.`);
   return sentences.join(' ');
 }
 

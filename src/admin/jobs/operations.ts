@@ -109,6 +109,7 @@ async function startOptions(
 export const jobOperations = [
   operation({
     name: 'task-list',
+    onStore: true,
     summary: 'List the background tasks',
     route: 'each',
     access: 'console',
@@ -141,6 +142,7 @@ export const jobOperations = [
   }),
   operation({
     name: 'job',
+    onStore: true,
     summary: 'Control or report a long job',
     route: 'each',
     access: 'console',
@@ -185,6 +187,7 @@ export const jobOperations = [
   }),
   operation({
     name: 'scrub-schedule',
+    onStore: true,
     summary: 'Change the setting `scrub-interval` if `days` is given, and report it',
     access: 'console',
     changes: ({ days }) => days !== undefined,
@@ -206,6 +209,7 @@ export const jobOperations = [
   }),
   operation({
     name: 'findings',
+    onStore: true,
     summary: 'List the findings of the last check, from the position `from`',
     route: 'each',
     access: 'console',

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { about, text, count, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
+import { SUBCODES } from '../../base/subcodes.js';
 import { usageFields } from '../monitoring/api/quota-report.js';
 import { figuresOf } from '../monitoring/status/quota-usage.js';
 import { toText } from '../../engine/objects/keys.js';
@@ -43,6 +44,7 @@ async function clear({ namespace }: Pool, ino: number, bucket: string | undefine
       refuse('ENOENT', `bucket "${bucket}" has no quota of its own`, '"ostraka quota list" shows all quotas.');
     }
     throw new OperatingError('ENOENT', error.message, {
+      subcode: SUBCODES.notHere,
       hint: '"ostraka quota show DIR" lists the quotas that apply to a directory.',
     });
   }
@@ -83,7 +85,7 @@ async function around(host: Host, ino: number): Promise<QuotaAnswer> {
 
 const holderFields = { ...placeFields, bucket: about('A bucket, in place of `path`.', v.optional(text)) };
 type Holder = Parsed<typeof holderFields>;
-const route = { bucket: ({ bucket }: Holder): string | undefined => bucket };
+const route = { bucket: ({ bucket }: Holder): string | undefined => bucket, otherwise: 'each' } as const;
 
 async function inodeOf({ pool, store }: Host, { bucket, ...place }: Holder): Promise<number> {
   if (bucket === undefined) return (await findPlace(pool, place)).ino;

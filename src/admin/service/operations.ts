@@ -27,6 +27,8 @@ export const serviceOperations = [
     summary: 'Probe the disks, and report the health and space of the pool',
     ...reading,
     access: 'console',
+    route: 'each',
+    onStore: true,
     answer: statusReportSchema,
     json: (status) => withSnakeCase(status, RELEASED_JOB_FIELDS),
     run: (service, _, origin) => service.status(origin),
@@ -41,6 +43,7 @@ export const serviceOperations = [
   }),
   operation({
     name: 'settings',
+    onStore: true,
     summary: 'Change the given settings, and report all that were set',
     access: 'token',
     changes: ({ settings }) => Object.keys(settings).length > 0,

@@ -1,8 +1,9 @@
 /** The operations that cover all partitions and nodes of a cluster. The node that is asked gathers the answer. */
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
-import { about, count, integer, text } from '../../base/data/schemas.js';
+import { about, count, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
+import { partitionsPageSchema, partitionSteps } from '../api/reach.js';
 import { adding, newReceiverFields, receiverReport, removing } from '../monitoring/alerts/receivers.js';
 import { alertTestSchema, deliveryReportSchema, receiverReportSchema } from '../monitoring/api/event-report.js';
 import { scheduleReportSchema } from '../monitoring/api/status-report.js';
@@ -27,13 +28,18 @@ const clusterOperation = declaring<Service, { readonly on: 'service'; readonly a
 const clusterOf = ({ whole }: Service): WholeCluster => whole ?? refuse('EINVAL', 'the pool is not a cluster');
 
 const scope = about('The name stands for `all` partitions, or for `one`, which is partition 0.', v.picklist(SCOPES));
-const scopeSchema = v.object({ cluster: text, partitions: count, scope });
+const scopeSchema = v.object({
+  cluster: text,
+  partitions: count,
+  scope,
+  fans_out: about('The node knows the field `all_partitions`.', v.optional(flag)),
+});
 
 export const wholeClusterOperations = [
   clusterOperation({
     name: 'cluster-scope',
     summary: "Report the number of a cluster's partitions, and what its name stands for",
-    access: 'token',
+    access: 'console',
     anyToken: true,
     changes: false,
     request: {},
@@ -49,6 +55,17 @@ export const wholeClusterOperations = [
     answer: scopeSchema,
     audit: { fields: ['scope'] },
     run: (service, request) => clusterOf(service).scope(request.scope),
+  }),
+  clusterOperation({
+    name: 'partitions-more',
+    summary: 'Fetch the next page of a request for all partitions',
+    access: 'console',
+    anyToken: true,
+    changes: false,
+    request: {},
+    answer: partitionsPageSchema,
+    steps: partitionSteps(),
+    run: (service, _, { connection }) => clusterOf(service).tasks.more(connection),
   }),
   clusterOperation({
     name: 'status-all',

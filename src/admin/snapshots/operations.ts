@@ -1,7 +1,10 @@
 /** The operations on snapshots. */
+import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
-import { about, flag, text, count, integer } from '../../base/data/schemas.js';
+import { systemRandom } from '../../base/async/clock.js';
+import { newUuid } from '../../base/data/ids.js';
+import { about, count, flag, integer, text, uuid } from '../../base/data/schemas.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { scheduleReportSchema } from '../monitoring/api/status-report.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
@@ -10,6 +13,7 @@ import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Host } from '../api/host.js';
 import { operation, always, scoped } from '../api/operation.js';
 import type { TaskPage } from '../api/paged-task.js';
+import { holdsWhole, partOf, planChange, planCreation, planDiff, planReading } from './parts.js';
 import {
   snapshotReportSchema,
   snapshotReport,
@@ -28,7 +32,7 @@ import {
   rollbackTask,
   summaryTask,
 } from './rollback.js';
-import { listTask, diffTask, snapshotNamed, restoreTask, deleteTask } from './tasks.js';
+import { deleteTask, diffTask, listTask, restoreTask, snapshotNamed, storedPaths } from './tasks.js';
 
 function taskPageSchema<Item, State>(
   item: v.GenericSchema<unknown, Item>,
@@ -49,11 +53,18 @@ const steps = {
 /** The default names of the snapshots that are being taken, so that commands that start together get different ones. */
 const naming = new Set<string>();
 
-async function create({ pool: { namespace }, clock }: Host, given: string | undefined): Promise<Snapshot> {
-  if (given !== undefined) return namespace.snapshots.create(given);
+async function create(
+  { pool: { namespace }, clock, cluster }: Host,
+  given: string | undefined,
+  identity: string | undefined,
+): Promise<Snapshot> {
+  const part = cluster && (await partOf(cluster, identity ?? newUuid(systemRandom)));
+  const take = (name: string): Promise<Snapshot> =>
+    part === undefined ? namespace.snapshots.create(name) : namespace.snapshots.createPart(name, false, part);
+  if (given !== undefined) return take(given);
   const name = timeName(clock.now().seconds, (each) => namespace.snapshots.get(each) !== undefined || naming.has(each));
   naming.add(name);
-  return namespace.snapshots.create(name).finally(() => naming.delete(name));
+  return take(name).finally(() => naming.delete(name));
 }
 
 export const snapshotOperations = [
@@ -63,10 +74,14 @@ export const snapshotOperations = [
     route: 'each',
     access: 'console',
     changes: true,
-    request: { name: about('The default is the time.', v.optional(text)) },
+    request: {
+      name: about('The default is the time.', v.optional(text)),
+      identity: about('In a cluster, a node gives all parts of a snapshot the same one.', v.optional(uuid)),
+    },
+    plan: planCreation,
     answer: snapshotReportSchema,
     audit: { fields: ['name'], answer: ['name'] },
-    run: async (host, { name }) => snapshotReport(await create(host, name), host.pool),
+    run: async (host, { name, identity }) => snapshotReport(await create(host, name, identity), host.pool),
   }),
   operation({
     name: 'snapshot-list',
@@ -100,12 +115,27 @@ export const snapshotOperations = [
     },
   }),
   operation({
+    name: 'snapshot-holds',
+    summary: "Tell whether this partition's snapshot has all that the cluster had at a path",
+    route: 'one',
+    access: 'console',
+    changes: false,
+    request: rollbackFields,
+    answer: v.object({ whole: flag }),
+    async run(host, { name, path, escaped }) {
+      const snapshot = snapshotNamed(host, name);
+      const { saved } = await storedPaths(host, snapshot, path, escaped);
+      return { whole: await holdsWhole(host, snapshot, saved) };
+    },
+  }),
+  operation({
     name: 'snapshot-diff',
     summary: 'Compare a snapshot with a later one, or with the present files',
     route: 'each',
     access: 'console',
     changes: false,
     request: { from: text, to: v.optional(text) },
+    plan: planDiff,
     answer: taskPageSchema(differenceReportSchema, v.null()),
     steps,
     audit: { fields: ['from', 'to'], when: always },
@@ -122,6 +152,12 @@ export const snapshotOperations = [
     access: 'console',
     changes: true,
     request: restoreFields,
+    plan: planReading,
+    // A later partition may bring back a bucket that this one could not.
+    mark({ items }, { path, to }) {
+      const lacksBucket = items.some((item) => 'kind' in item && item.kind === 'bucket');
+      return lacksBucket && isDeepStrictEqual(path, to) ? 'lacks a bucket' : undefined;
+    },
     answer: taskPageSchema(
       v.union([restoreOmissionSchema, restoreFailureSchema]),
       v.object(v.entriesFromList(['files', 'bytes', 'unchanged', 'failed', 'versions', 'omitted'], count)),
@@ -137,6 +173,7 @@ export const snapshotOperations = [
     access: 'console',
     changes: false,
     request: rollbackFields,
+    plan: planReading,
     answer: taskPageSchema(v.unknown(), rollbackSummarySchema),
     steps,
     run: (host, request, { connection }) => host.tasks.begin(connection, 'diff', summaryTask(host, request)),
@@ -148,6 +185,7 @@ export const snapshotOperations = [
     access: 'token',
     changes: true,
     request: rollbackFields,
+    plan: planReading,
     answer: taskPageSchema(rollbackItemSchema, rollbackStateSchema),
     steps,
     audit: { fields: ['name', 'path'], answer: ['state'] },
@@ -161,6 +199,7 @@ export const snapshotOperations = [
     access: 'console',
     changes: true,
     request: { name: text },
+    plan: planChange,
     answer: taskPageSchema(v.unknown(), deletionStateSchema),
     steps,
     audit: { fields: ['name'], answer: ['state'] },
@@ -184,6 +223,7 @@ export const snapshotOperations = [
     access: 'console',
     changes: true,
     request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0)) },
+    plan: planChange,
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },
     run: async (host, { name, until }) => {
@@ -201,8 +241,10 @@ export const snapshotOperations = [
       counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))),
       ...scoped,
     },
+    plan: () => Promise.resolve({ fieldsFor: () => ({ partitions: 'one' }) }),
     route: {
       definition: 'new',
+      otherwise: 'each',
       merge: (answers) =>
         answers.find(({ failure }) => failure !== null) ?? must(answers[0], 'a partition has answered'),
     },

@@ -10,6 +10,16 @@ export const snapshotReportSchema = v.object({
   created_at: count,
   held_until: about('Null unless a hold is in force.', v.nullable(count)),
   scheduled: about('The schedule took it, and may delete it.', flag),
+  cluster: about(
+    'In a partition: the snapshot of the cluster that it is part of.',
+    v.optional(
+      v.object({
+        identity: about('All parts have the same one, even if their names differ.', text),
+        partitions: about('How many the cluster had.', count),
+        bucket_map: about('Keys may have moved between two parts in which this differs.', count),
+      }),
+    ),
+  ),
 });
 export type SnapshotReport = Infer<typeof snapshotReportSchema>;
 
@@ -26,7 +36,7 @@ export const listedSnapshotSchema = v.object({
 export type ListedSnapshot = Infer<typeof listedSnapshotSchema>;
 
 export function snapshotReport(
-  { name, created, heldUntilSeconds, scheduled }: Snapshot,
+  { name, created, heldUntilSeconds, scheduled, part }: Snapshot,
   { namespace }: Pool,
 ): SnapshotReport {
   const nowSeconds = namespace.metadataStore.clockWatch.trustedMs / 1000;
@@ -35,6 +45,7 @@ export function snapshotReport(
     created_at: created.seconds,
     held_until: heldUntilSeconds > nowSeconds ? heldUntilSeconds : null,
     scheduled,
+    ...(part && { cluster: { identity: part.identity, partitions: part.partitions, bucket_map: part.bucketMap } }),
   };
 }
 

@@ -2,19 +2,41 @@
  * Finds the authority and the keys with which a host reaches the stores of its cluster. Each host has keys of its own.
  */
 import { readFile } from 'node:fs/promises';
+import { isIPv6 } from 'node:net';
 import * as v from 'valibot';
 import { readAuthorities } from '../crypto/authorities.js';
 import { refuse } from '../errors.js';
-import { ignoreCodes } from '../expected-errors.js';
-import { foldersOf, hostFiles } from '../user-folders.js';
+import { ignoreAbsent, ignoreCodes } from '../expected-errors.js';
+import { foldersOf, hostFiles, type HostFiles } from '../user-folders.js';
 
 const keysSchema = v.pipe(v.string(), v.parseJson(), v.object({ id: v.string(), secret: v.string() }));
+
+const placeSchema = v.object({ id: v.string(), host: v.string(), port: v.number() });
+const listSchema = v.pipe(v.string(), v.parseJson(), v.object({ hosts: v.array(placeSchema) }));
+
+/** A host serves its store on the third of its ports. */
+export const STORE_PORT_OFFSET = 2;
+
+const filesOf = (cluster: string): HostFiles => hostFiles(foldersOf(process.env, process.geteuid?.() ?? 0), cluster);
+
+/** Returns the id of the host whose store has this prefix. */
+export const hostOfPrefix = (prefix: string): string => prefix.replace(/\/.*/, '');
+
+/** Returns where a host serves its store now, if this machine's copy of the list of hosts tells that. */
+export async function currentEndpoint(cluster: string, hostId: string): Promise<string | undefined> {
+  const text = await readFile(filesOf(cluster).hosts, 'utf8').catch(ignoreAbsent);
+  const list = v.safeParse(listSchema, text);
+  const place = list.success ? list.output.hosts.find(({ id }) => id === hostId) : undefined;
+  if (place === undefined) return undefined;
+  const host = isIPv6(place.host) ? `[${place.host}]` : place.host;
+  return `https://${host}:${place.port + STORE_PORT_OFFSET}`;
+}
 
 /** @throws OperatingError EACCES if this machine is no host of the cluster, or the error of reading its files */
 export async function readHostAccess(
   cluster: string,
 ): Promise<{ ca: string; keys: { accessKeyId: string; secretAccessKey: string } }> {
-  const files = hostFiles(foldersOf(process.env, process.geteuid?.() ?? 0), cluster);
+  const files = filesOf(cluster);
   const settings = await readFile(files.settings, 'utf8').catch(ignoreCodes('ENOENT', 'ENOTDIR', 'EACCES'));
   const found = v.safeParse(keysSchema, settings);
   if (!found.success) {

@@ -3,8 +3,7 @@
  * (I8).
  */
 import type { Client } from '../../admin/operations.js';
-import { Semaphore } from '../../base/async/semaphore.js';
-import { asOperatingError, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { parseCount } from '../../base/values/number.js';
 import { readDefinition } from '../../pool/config/pool-definition.js';
 import { missingText } from '../../admin/monitoring/api/cluster-text.js';
@@ -13,15 +12,11 @@ import type { Session } from '../shared/command.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import type { Output } from '../shared/output.js';
 import { invalid } from '../shared/parameters.js';
-import { withPool } from '../shared/with-pool.js';
 
-/** The admin API keeps 32 tasks open. */
-const PARTITIONS_AT_ONCE = 16;
-
-export const ALL_PARTITIONS = { '--all': 'in a cluster: all partitions' } as const;
+export const ALL_PARTITIONS = { '--all': { about: 'in a cluster: all partitions', meansCluster: true } } as const;
 
 export const ALL_NODES = {
-  '--all': 'in a cluster: all partitions, on all nodes',
+  '--all': { about: 'in a cluster: all partitions, on all nodes', meansCluster: true },
   '--partition <NUMBER>': {
     about: 'in a cluster: this partition, on all nodes',
     conflicts: ['all'],
@@ -64,41 +59,4 @@ export async function noteOwnPart({ folders, output, pool, remote, title }: Sess
 export function warnOfMissing(output: Output, missing: readonly Missing[]): void {
   output.warnings(missing.map(missingText));
   if (missing.length > 0) process.exitCode = exitCodes.failed.code;
-}
-
-/** Returns the names of the partitions' pools. @throws OperatingError EINVAL unless the command names a cluster */
-export async function partitionPools(session: Session): Promise<string[]> {
-  const { name, partitions } = await withCluster(session, (client) => client.request({ verb: 'cluster-report' }));
-  checkName(session.pool, name);
-  return partitions.map(({ pool }) => pool);
-}
-
-/**
- * Runs `work` for all partitions, also if some fail, and prints the JSON document. Returns the results of those that
- * succeeded.
- */
-export async function inPartitions<T extends object>(
-  session: Session,
-  work: (client: Client) => Promise<T>,
-): Promise<(T & { pool: string })[]> {
-  const { output, title } = session;
-  const slots = new Semaphore(PARTITIONS_AT_ONCE);
-  const failed: { pool: string; error: string }[] = [];
-  const pools = await partitionPools(session);
-  const runs = pools.map(async (pool) => {
-    try {
-      const result = await slots.run(() => withPool(session, pool, title, work));
-      return [{ pool, ...result }];
-    } catch (thrown) {
-      failed.push({ pool, error: asOperatingError(thrown).message });
-      return [];
-    }
-  });
-  const results = await Promise.all(runs);
-  const partitions = results.flat();
-
-  output.result({ cluster: session.pool, partitions, failed });
-  output.warnings(failed.map(({ pool, error }) => `"${title}" failed for pool "${pool}": ${error}`));
-  if (failed.length > 0) process.exitCode = exitCodes.failed.code;
-  return partitions;
 }

@@ -2,14 +2,17 @@
  * Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs.
  */
 import { Argument, Option, type Command } from 'commander';
+import type { Fields } from '../../admin/api/operation.js';
 import type { Requester } from '../../admin/operations.js';
 import { refuse } from '../../base/errors.js';
 import { hasRawBytes } from '../../base/printable.js';
+import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import { foldersOfPool } from '../../pool/config/state-on-disks.js';
 import type { Context } from './context.js';
+import { failsCheck } from './exit-codes.js';
 import type { Output } from './output.js';
-import type { Takes, Given, Parameter, Span } from './parameters.js';
-import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient } from './partitions.js';
+import type { ClusterName, Given, Parameter, Takes } from './parameters.js';
+import { type Asked, type Cluster, firstPartition, reachOf, scopedClient } from './partitions.js';
 import { resolveArguments } from './pool-arguments.js';
 import { runInTurns, turnsOf, watchOptions } from './repetitions.js';
 import { expandHome, takesPath } from '../input/typed-paths.js';
@@ -23,8 +26,10 @@ export interface Session extends Context {
   readonly pool: string;
   /** In a cluster: which partitions a definition concerns, unless the daemon decides that. */
   readonly partitions?: 'all' | 'one' | undefined;
-  /** While a command runs for one partition after another: the pools of all of them. */
-  readonly siblings?: readonly string[];
+  /** The cluster, if the command covers all its partitions. `forPartitions` then reaches them. */
+  readonly whole?: Cluster | undefined;
+  /** While such a command shows the answer of one partition: that partition, and what differs in its request. */
+  readonly part?: { readonly partition: number; readonly fields?: Fields | undefined };
   /** While a command runs for one value of an option after another: which run this is. */
   readonly turn?: { readonly isFirst: boolean; readonly isLast: boolean; readonly all: Invocation['turns'] };
   /** Such as "disk add". */
@@ -52,7 +57,7 @@ interface Help {
 interface Declaration<T extends Takes> extends Help {
   /** The arguments in their order, and the options. `--json`, `--key-file` and `--endpoint` are added. */
   readonly takes: T;
-  readonly span?: Span;
+  readonly clusterName?: ClusterName;
 }
 
 type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<unknown>;
@@ -142,7 +147,7 @@ function declaring(worksRemotely: boolean) {
   return <const T extends Takes>(
     names: string,
     description: string,
-    { takes, span: declared, ...help }: Declaration<T>,
+    { takes, clusterName: declared, ...help }: Declaration<T>,
   ) => ({
     action:
       (run: Action<T>): Declared =>
@@ -152,12 +157,12 @@ function declaring(worksRemotely: boolean) {
         declaredParameters.set(added, parameters);
         watchOptions(added);
         return added.action(async () => {
-          const invocation = await begin(context, added, parameters, declared, worksRemotely);
+          const invocation = await begin(context, added, parameters, worksRemotely);
           const overriding = parameters.find(
-            (each) => each.span !== undefined && added.getOptionValue(each.key) !== undefined,
+            (each) => each.clusterName !== undefined && added.getOptionValue(each.key) !== undefined,
           );
-          const span = overriding?.span ?? declared;
-          await runTurns(run, invocation, span).finally(() => context.output.endProgress());
+          const meaning = overriding?.clusterName ?? declared;
+          await runTurns(run, invocation, meaning).finally(() => context.output.endProgress());
         });
       },
   });
@@ -169,50 +174,49 @@ interface Invocation {
   /** The values for each run. There are several only if an option with `repetition: 'each'` was repeated. */
   readonly turns: readonly Record<string, unknown>[];
   readonly asked: Asked;
+  readonly hasOwnAll: boolean;
 }
 
 function runTurns<T extends Takes>(
   action: Action<T>,
-  { session, turns, asked }: Invocation,
-  span: Span | undefined,
+  invocation: Invocation,
+  meaning: ClusterName | undefined,
 ): Promise<unknown> {
+  const { session, turns } = invocation;
   let latest = session;
   const runs = turns.map((given) => (output: Output) => {
     const turn = { isFirst: given === turns[0], isLast: given === turns.at(-1), all: turns };
     latest = sessionOf({ ...latest, output, turn });
-    return runAction(action, latest, given, asked, span);
+    return runAction(action, latest, given, invocation, meaning);
   });
   return runInTurns(session.output, runs);
 }
 
-/** Runs a command's action once, or once for each partition of a cluster. */
 async function runAction<T extends Takes>(
   action: Action<T>,
   session: Session,
   given: Record<string, unknown>,
-  asked: Asked,
-  span: Span | undefined,
+  { asked, hasOwnAll }: Invocation,
+  meaning: ClusterName | undefined,
 ): Promise<unknown> {
-  const { pools, partitions } = await reachOf(session, session.title, span, session.pool, asked);
-  const run = (own: Session, overrides = {}): Promise<unknown> =>
-    action(own, { ...given, ...overrides } as Given<T>).finally(() => {
-      // The next run must not ask for the key again.
-      if (own.unlocked !== undefined) session.unlocked = own.unlocked;
-    });
-
-  if (span === 'own' && (pools !== undefined || asked === 'all')) {
-    return run(session, given.partition === undefined ? { all: true } : {});
-  }
-  if (pools === undefined || span === undefined || span === 'defines' || span === 'single') {
-    return run(sessionOf({ ...session, partitions }));
-  }
-  return runInPartitions(session, span, pools, (pool, output) => {
-    const partitionSession = sessionOf({ ...session, pool, output, partitions: 'one', siblings: pools });
-    return run(partitionSession, { pool });
+  const reaching = reachOf(
+    session,
+    session.title,
+    asked === 'host' ? undefined : meaning,
+    session.pool,
+    asked,
+    hasOwnAll,
+  );
+  const reach = await reaching.catch(failsCheck(given.check === true));
+  const own = sessionOf({ ...session, ...reach });
+  const impliesAll = hasOwnAll && reach.partitions === 'all' && given.partition === undefined;
+  return action(own, (impliesAll ? { ...given, all: true } : given) as Given<T>).finally(() => {
+    // The next run must not ask for the key again.
+    if (own.unlocked !== undefined) session.unlocked = own.unlocked;
   });
 }
 
-function addParameters(to: Command, takes: Takes, span: Span | undefined, worksRemotely: boolean): Added[] {
+function addParameters(to: Command, takes: Takes, meaning: ClusterName | undefined, worksRemotely: boolean): Added[] {
   const parameters = Object.entries(takes).map(([spelling, each]) => {
     const parameter: Parameter = typeof each === 'string' ? { about: each } : each;
     return {
@@ -227,11 +231,10 @@ function addParameters(to: Command, takes: Takes, span: Span | undefined, worksR
       to.addOption(new Option(flags, about).hideHelp(hides));
     }
   };
-  if (parameters.some(({ key }) => key === 'pool') && span !== 'named') {
-    const isShown = span !== undefined && span !== 'single';
-    const hasOwn = parameters.some(({ name }) => name === '--all');
+  if (parameters.some(({ key }) => key === 'pool') && meaning !== 'first') {
+    const isShown = meaning === 'whole';
     addUnlessOwn('--all', 'in a cluster: all partitions', !isShown);
-    addUnlessOwn('--all-partitions', 'in a cluster: all partitions', !isShown || !hasOwn || span === 'own');
+    addUnlessOwn('--all-partitions', 'in a cluster: all partitions', !isShown || !allHasOtherMeaning(parameters));
   }
   addUnlessOwn('--json', 'print JSON', false);
   addUnlessOwn('--key-file <FILE>', KEY_FILE_HELP, NEEDS_NO_KEY.test(titleOf(to)));
@@ -300,16 +303,33 @@ function alignArguments(
   if (isRemote && values[0] === undefined) usage('with --endpoint, give the pool and a path from its root');
 }
 
-function refuseLocalOptions(parameters: readonly Added[], options: Options, usage: Session['usage']): void {
+function refuseLocalOptions(
+  parameters: readonly Added[],
+  options: Options,
+  usage: Session['usage'],
+  what = '--endpoint',
+): void {
   const refused = parameters.find(({ local, key }) => local === true && options[key] !== undefined);
-  if (refused !== undefined) usage(`option '${refused.name}' cannot be used with --endpoint`);
-  if (options.keyFile !== undefined) usage("option '--key-file' cannot be used with --endpoint");
+  if (refused !== undefined) usage(`option '${refused.name}' cannot be used with ${what}`);
+  if (options.keyFile !== undefined) usage(`option '--key-file' cannot be used with ${what}`);
 }
 
 async function connectRemote({ output }: Context, endpoint: string | undefined): Promise<Context['remote']> {
   if (endpoint === undefined) return undefined;
   const { remotePools } = await import('./remote.js');
   return remotePools(output, endpoint);
+}
+
+/** Returns the way to the store of a host, if the pool's name has the form CLUSTER@HOST. */
+async function hostStoreOf(context: Context, endpoint: string | undefined, pool: unknown): Promise<Context['remote']> {
+  const [cluster = '', host = '', more] = typeof pool === 'string' ? pool.split('@') : [];
+  if (more !== undefined || !isPoolName(cluster) || !isPoolName(host)) return undefined;
+  // A mount point may have such a name too.
+  const definition = endpoint === undefined ? await findDefinition(context.folders, cluster) : undefined;
+  if (endpoint === undefined && definition?.cluster === undefined) return undefined;
+  const { storeClient } = await import('./host-store.js');
+  const node = { ...context, remote: await connectRemote(context, endpoint) };
+  return () => storeClient(node, cluster, host);
 }
 
 /** Expands `~` in a path. @throws OperatingError EINVAL for bytes that Node would replace, and so name another file */
@@ -344,10 +364,11 @@ function parseValues(
   return given;
 }
 
-function wantsAllPartitions(parameters: readonly Added[], options: Options, span: Span | undefined): boolean {
-  if (options.allPartitions === true) return true;
-  const allHasOtherMeaning = span !== 'own' && parameters.some(({ name }) => name === '--all');
-  return options.all === true && !allHasOtherMeaning;
+const allHasOtherMeaning = (parameters: readonly Added[]): boolean =>
+  parameters.some(({ name, meansCluster }) => name === '--all' && meansCluster !== true);
+
+function wantsAllPartitions(parameters: readonly Added[], options: Options): boolean {
+  return options.allPartitions === true || (options.all === true && !allHasOtherMeaning(parameters));
 }
 
 /** Checks and converts the command line. A command that refuses `--endpoint` has touched nothing by then. */
@@ -355,7 +376,6 @@ async function begin(
   context: Context,
   chosen: Command,
   parameters: readonly Added[],
-  span: Span | undefined,
   worksRemotely: boolean,
 ): Promise<Invocation> {
   const usage = (message: string): never => chosen.error(`error: ${message}`);
@@ -380,27 +400,35 @@ async function begin(
   for (const [place, parameter] of positional.entries()) values[place] = readValue(parameter, values[place]);
   const poolPlace = positional.findIndex(({ key }) => key === 'pool');
   const typedPool = values[poolPlace];
-  const mayBeFirstPartition = typeof typedPool === 'string' && typedPool.endsWith('.0');
+  const store = await hostStoreOf(context, endpoint, typedPool);
+  if (store !== undefined) {
+    if (!worksRemotely || wantsAllPartitions(parameters, options))
+      usage(`this does not work on the store of a host, as ${String(typedPool)} is`);
+    refuseLocalOptions(parameters, options, usage, 'the store of a host');
+  }
+  const mayBeFirstPartition = store === undefined && typeof typedPool === 'string' && typedPool.endsWith('.0');
   let remote = mayBeFirstPartition ? await connectRemote(context, endpoint) : undefined;
   if (typedPool !== undefined) {
     const cluster = await firstPartition({ ...context, remote }, title, typedPool);
     values[poolPlace] = cluster ?? typedPool;
   }
-  if (endpoint === undefined) await resolveArguments(context, chosen);
+  if (endpoint === undefined && store === undefined) await resolveArguments(context, chosen);
   const turns = combinations.map((own) => parseValues(parameters, { ...options, ...own }, values));
   const [given = {}] = turns;
 
-  remote ??= await connectRemote(context, endpoint);
+  remote ??= store ?? (await connectRemote(context, endpoint));
   const pool = typeof given.pool === 'string' ? given.pool : '';
   const folders = remote === undefined && pool !== '' ? await foldersOfPool(context.folders, pool) : context.folders;
   const typedVerb = chosen.parent?.args[0];
   const session = sessionOf({ ...context, folders, remote, keyFile, pool, title, usage, typedVerb });
 
-  if (wantsAllPartitions(parameters, options, span)) return { session, turns, asked: 'all' };
-  return { session, turns, asked: typedPool === pool ? 'name' : 'one' };
+  const invocation = { session, turns, hasOwnAll: parameters.some(({ meansCluster }) => meansCluster === true) };
+  if (store !== undefined) return { ...invocation, asked: 'host' };
+  if (wantsAllPartitions(parameters, options)) return { ...invocation, asked: 'all' };
+  return { ...invocation, asked: typedPool === pool ? 'name' : 'one' };
 }
 
-function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 'ask'>): Session {
+export function sessionOf(fields: Omit<Session, 'context' | 'open' | 'read' | 'send' | 'ask'>): Session {
   const { pool, title, output, partitions } = fields;
   const session: Session = {
     ...fields,

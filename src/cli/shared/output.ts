@@ -23,6 +23,10 @@ export class Output {
   readonly colours: Colours;
   /** Set if `--json` was given. Standard output then receives only the JSON document, and text results are dropped. */
   wantsJson = false;
+  /** See `forPart`. */
+  document: unknown;
+  #isPart = false;
+  #beforeText: (() => void) | undefined;
   readonly #errorColours: Colours;
   #progress: ProgressView | undefined;
 
@@ -35,17 +39,15 @@ export class Output {
     this.#errorColours = coloursFor(errors, env);
   }
 
-  /** Returns an output whose texts first go to `filter`, which returns what is to be written. */
-  filtered(filter: (text: string, isResult: boolean) => string | undefined): Output {
-    const through = (sink: TextSink): TextSink => {
-      const write: TextSink['write'] = (text, done) => {
-        const kept = text === '' ? '' : filter(text, sink === this.out);
-        return sink.write(kept ?? '', done);
-      };
-      return new Proxy(sink, { get: (target, name: keyof TextSink) => (name === 'write' ? write : target[name]) });
-    };
-    const output = new Output(through(this.out), through(this.errors), this.env);
+  /**
+   * Returns the output of one part of a command, which keeps its JSON document in `document` instead of printing it.
+   * @param beforeText is called before each text
+   */
+  forPart(beforeText?: () => void): Output {
+    const output = new Output(this.out, this.errors, this.env);
     output.wantsJson = this.wantsJson;
+    output.#isPart = true;
+    output.#beforeText = beforeText;
     return output;
   }
 
@@ -95,6 +97,10 @@ export class Output {
    * @param kept the camelCase fields that a release printed, which stay beside their twins
    */
   json(value: unknown, kept?: ReadonlySet<string>): void {
+    if (this.#isPart) {
+      this.document = withSnakeCase(value, kept);
+      return;
+    }
     const text = JSON.stringify(withSnakeCase(value, kept), undefined, 2);
     this.#write(this.out, `${printableJson(text)}\n`);
   }
@@ -112,6 +118,11 @@ export class Output {
    */
   jsonItems(items: readonly unknown[], before: number, last: boolean): void {
     if (!this.wantsJson) return;
+    if (this.#isPart) {
+      this.document ??= [];
+      (this.document as unknown[]).push(...items);
+      return;
+    }
     const texts = items.map((item, i) => {
       const separator = before + i === 0 ? '[' : ',';
       return `${separator}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`;
@@ -138,6 +149,7 @@ export class Output {
 
   /** Shows the progress of long work, until the next output or the end of the command. */
   progress(label: string, progress: Omit<Progress, 'label'>): void {
+    this.#beforeText?.();
     this.#progress ??= progressView(this.errors);
     this.#progress.show({ label, ...progress });
   }
@@ -261,7 +273,10 @@ export class Output {
   }
 
   #write(sink: TextSink, text: string): void {
-    if (text !== '') this.endProgress();
+    if (text !== '') {
+      this.endProgress();
+      this.#beforeText?.();
+    }
     sink.write(text);
   }
 

@@ -8,24 +8,16 @@ import { parseCount } from '../../base/values/number.js';
 import { nowSeconds } from './values.js';
 
 /**
- * What a command does for a whole cluster. A command needs one if an operation of it has the route `each` or
- * `definition`.
+ * What the name of a cluster means to a command. How a request spreads over the partitions is up to its operation, in
+ * the admin table.
  */
-export type Span =
-  /** It runs for one partition after another. */
-  | 'each'
-  /** It does so too, but the path need not exist in all of them. */
-  | 'found'
-  /** The first partition that has the path or the backup is enough. */
-  | 'first'
-  /** It has an option `--all` of its own, which covers the cluster. */
-  | 'own'
-  /** The daemon passes the definition on. */
-  | 'defines'
-  /** Its result is a file, a stream or a point of one partition, so the name of a cluster is refused. */
-  | 'single'
-  /** It works on the one partition that it names, which for the name of a cluster is partition 0. */
-  | 'named';
+export type ClusterName =
+  /** It stands for all partitions. */
+  | 'whole'
+  /** The result is a file, a stream or a point of one partition, so the name is refused. */
+  | 'refused'
+  /** It stands for partition 0. */
+  | 'first';
 
 export interface Parameter {
   readonly about: string;
@@ -50,8 +42,10 @@ export interface Parameter {
   readonly local?: true;
   /** The option takes the place of the path that follows `[POOL]`. The pool must then be given. */
   readonly replacesPath?: true;
-  /** With this option, the command has another span. */
-  readonly span?: Span;
+  /** With this option, the name of a cluster has another meaning. */
+  readonly clusterName?: ClusterName;
+  /** It is the command's own `--all`, which the name of a cluster implies. */
+  readonly meansCluster?: true;
 }
 
 /** Maps each spelling, such as `<USER>`, `[FILE]` or `--dry-run`, to its description or its details. */

@@ -2,14 +2,13 @@
 import { stat, lstat } from 'node:fs/promises';
 import { resolve, isAbsolute, join, posix } from 'node:path';
 import type { Place } from '../../admin/api/paths.js';
-import type { Client, Verb } from '../../admin/operations.js';
+import type { Client, ControlRequest } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, orElse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { exists } from '../../base/owned-files.js';
 import { encodeName } from '../../base/printable.js';
 import { respell } from '../../base/values/spellings.js';
-import type { Folders } from '../../pool/config/folders.js';
 import { findDefinition, readDefinition } from '../../pool/config/pool-definition.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
@@ -17,7 +16,8 @@ import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Session } from './command.js';
 import type { Context } from './context.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
-import { type OpenedPool, type Work, closing } from './with-pool.js';
+import { forPartitions } from './each-partition.js';
+import { closing, type OpenedPool } from './with-pool.js';
 
 /** The parameters that come before the path. */
 export const ON_POOL = {
@@ -27,6 +27,8 @@ export const ON_POOL = {
 } as const;
 
 interface PathOnPool extends OpenedPool {
+  /** That of the command, or of one partition. */
+  readonly session: Session;
   readonly client: Client;
   readonly pool: string;
   /**
@@ -42,18 +44,19 @@ interface PathOnPool extends OpenedPool {
 
 /**
  * Runs `work` with a connection to the daemon that serves a path.
- * @param verb the operation that decides whether a closed pool is opened read-only
+ * @param requestFor returns the request of `work` that a cluster gets for all partitions. It also decides whether a
+ * closed pool is opened read-only.
  * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is ambiguous or not on a pool; ENOTCONN for
  * another user's daemon
  */
-export async function withPath<T>(
+export async function withPath(
   session: Session,
   pool: string | undefined,
   text: string,
-  verb: Verb,
-  work: (found: PathOnPool) => Promise<T>,
-): Promise<T> {
-  if (pool === undefined) return onMount(session.folders, text, work);
+  requestFor: (place: Place) => ControlRequest,
+  work: (found: PathOnPool) => Promise<void>,
+): Promise<void> {
+  if (pool === undefined) return onMount(session, text, work);
   // The name before ".." may be a link, and a ".." too many would select the entire pool.
   if (namesOf(text).includes('..')) {
     refuse('EINVAL', `${text} contains ".."`, 'Give the path from the root of the pool.');
@@ -80,7 +83,7 @@ export async function withPath<T>(
     const found = await client.request({ verb: 'lock-show', path: literal }).catch(ignoreMissing);
     return found !== undefined;
   };
-  const checked: Work<T> = async (client, opened) => {
+  const refuseAmbiguous = async (client: Client): Promise<void> => {
     if (await isAmbiguous(client)) {
       refuse(
         'EINVAL',
@@ -88,9 +91,15 @@ export async function withPath<T>(
         `Write ${path} for the former, or ${mountpoint}${literal} for the latter.`,
       );
     }
-    return work({ ...opened, client, pool, place: { path }, path });
   };
-  return session.open(checked, { quiet: { verb } });
+  // The mount point is that of partition 0, and the node must not get the request before this check.
+  if (session.whole !== undefined) await session.read(refuseAmbiguous);
+  const request = requestFor({ path });
+  const show = async (own: Session, client: Client, opened: OpenedPool): Promise<void> => {
+    if (session.whole === undefined) await refuseAmbiguous(client);
+    await work({ ...opened, session: own, client, pool: own.pool, place: { path }, path });
+  };
+  return forPartitions(session, request, show, { quiet: request });
 }
 
 /** The mount point of another machine means nothing here. */
@@ -116,7 +125,8 @@ export async function spelledHere(typed: string): Promise<string> {
   return names.join('/');
 }
 
-async function onMount<T>(folders: Folders, typed: string, work: (found: PathOnPool) => Promise<T>): Promise<T> {
+async function onMount(session: Session, typed: string, work: (found: PathOnPool) => Promise<void>): Promise<void> {
+  const { folders } = session;
   const path = await spelledHere(typed);
   const found = await stat(encodeName(path)).catch((error: unknown) => {
     throw asOperatingError(error, { path });
@@ -147,6 +157,7 @@ async function onMount<T>(folders: Folders, typed: string, work: (found: PathOnP
     }
     client.path = resolve(path);
     return work({
+      session,
       client,
       pool,
       place: { ino: found.ino },

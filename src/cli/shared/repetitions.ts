@@ -89,16 +89,11 @@ export async function runInTurns(
   const documents: unknown[] = [];
   let exitCode = 0;
   for (const run of runs) {
-    let json = '';
-    const own = output.filtered((text, isResult) => {
-      if (!isResult || !output.wantsJson) return text;
-      json += text;
-      return undefined;
-    });
+    const own = output.forPart();
     try {
       await run(own).finally(() => own.endProgress());
       exitCode ||= Number(process.exitCode ?? 0);
-      if (json !== '') documents.push(JSON.parse(json));
+      if (own.document !== undefined) documents.push(own.document);
     } catch (thrown) {
       if (!(thrown instanceof OperatingError)) throw thrown;
       output.error(thrown);

@@ -154,6 +154,18 @@ interface Controlling extends Controls {
   readonly onAccepted?: () => unknown;
 }
 
+/** Returns the request that the options of a command ask for. */
+export function jobRequest(kind: Kind, given: Omit<Controlling, 'waits'>): ControlRequest<'job'> {
+  const { rate, priority } = given;
+  const action = actionOf(given);
+  if (priority !== undefined && action !== 'start') refuse('EINVAL', `--${action} and --priority exclude each other`);
+  let { options } = given;
+  if (rate !== undefined) options = { ...options, rate: rate === 0 ? null : rate };
+  if (priority !== undefined) options = { ...options, priority };
+
+  return { verb: 'job', kind, action, options: action === 'start' ? options : undefined };
+}
+
 /**
  * Does to a job what the options ask for, and reports it. If it `waits`, the command fails when the job does.
  * @param print prints the text, and may return more fields for the JSON document
@@ -165,14 +177,8 @@ export async function controlJob<K extends Kind>(
   given: Controlling,
   print: (answer: JobOf<K>) => void | Promise<HealthSummary>,
 ): Promise<void> {
-  const { rate, priority, waits, follows } = given;
-  const action = actionOf(given);
-  if (priority !== undefined && action !== 'start') refuse('EINVAL', `--${action} and --priority exclude each other`);
-  let { options } = given;
-  if (rate !== undefined) options = { ...options, rate: rate === 0 ? null : rate };
-  if (priority !== undefined) options = { ...options, priority };
-
-  let answer = await requestJob(client, kind, action, action === 'start' ? options : undefined);
+  const { waits, follows } = given;
+  let answer = (await client.request(jobRequest(kind, given))) as JobOf<K>;
   given.onAccepted?.();
   if (waits || (follows && isActive(answer.job))) answer = await watchJob(output, client, kind);
   if (isActive(answer.job)) output.line(`${kind}: ${describeJob(answer.job)}`);

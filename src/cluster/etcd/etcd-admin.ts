@@ -50,6 +50,11 @@ export class EtcdAdmin {
     return this.#change('Cluster/MemberRemove', { id });
   }
 
+  /** Only for a voter: before its latest patches, etcd forgets in this call that a member is a learner. */
+  setPeerUrl({ id }: Member, peerUrl: string): Promise<void> {
+    return this.#change('Cluster/MemberUpdate', { id, peerUrls: [peerUrl] });
+  }
+
   /** Returns whether a voter runs, and belongs to the majority. */
   isHealthy(member: Member): Promise<boolean> {
     return member.name === ''

@@ -1,6 +1,6 @@
 /**
  * The methods of etcd's gRPC API that the client calls, and the fields that it uses. Only numbers and types are sent,
- * and those are the same in etcd 3.4, 3.5 and 3.6 (api/etcdserverpb/rpc.proto in its source). A 64-bit integer is
+ * and those are the same in etcd 3.4 to 3.7 (api/etcdserverpb/rpc.proto in its source). A 64-bit integer is
  * decoded as text.
  */
 import type { Buffer } from 'node:buffer';
@@ -49,7 +49,9 @@ const MESSAGES = `syntax = "proto3";
   message MemberAddResponse {}
   message MemberPromoteRequest { uint64 id = 1; }
   message MemberPromoteResponse {}
-  message MemberRemoveRequest { uint64 id = 1; }
+  message MemberUpdateRequest { uint64 id = 1; repeated string peerUrls = 2; }
+message MemberUpdateResponse {}
+message MemberRemoveRequest { uint64 id = 1; }
   message MemberRemoveResponse {}
   message AuthenticateRequest { string name = 1; string password = 2; }
   message AuthenticateResponse { string token = 2; }`;
@@ -97,6 +99,7 @@ export interface Responses {
   'Cluster/MemberList': { members: Member[] };
   'Cluster/MemberAdd': object;
   'Cluster/MemberPromote': object;
+  'Cluster/MemberUpdate': object;
   'Cluster/MemberRemove': object;
   'Auth/Authenticate': { token: string };
 }

@@ -19,10 +19,12 @@ import { tryPort } from '../../base/net/ports.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { formatMoment } from '../../base/values/moment.js';
-import { PORT_OFFSETS, portOf, SERVICES, urlOf, type Host, type Place, type Service } from './host.js';
+import { type Host, knownHosts, type Place, PORT_OFFSETS, portOf, type Service, SERVICES, urlOf } from './host.js';
 import { ADMISSION_BYTES_MAX, PORT_MS, SKEW_SECONDS_MAX } from './limits.js';
 
 const PREFIX = 'ostraka-invitation-1.';
+/** An earlier release refuses this one. It would create the partitions without their encryption and their zones. */
+const STRICT_PREFIX = 'ostraka-invitation-2.';
 const json = <T>(schema: v.GenericSchema<unknown, T>) => v.pipe(v.string(), v.parseJson(), schema);
 const place = { host: v.pipe(v.string(), v.regex(/^[\w.:-]+$/)), port: integer(1, 65_535 - PORT_OFFSETS.etcdPeers) };
 const ticket = { expires: integer(0, 2 ** 40), token: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)) };
@@ -46,17 +48,20 @@ const tokenOf = (authorityKey: string, expires: number): Buffer =>
   createHmac('sha256', authorityKey).update(`invitation ${expires}`).digest();
 
 /** @param expires in seconds since 1970 */
-export async function invite({ cluster, host, port, files }: Host, expires: number): Promise<string> {
+export async function invite(inviter: Host, expires: number): Promise<string> {
+  const { cluster, host, port, files } = inviter;
+  const { encrypted = false, hosts = [] } = (await knownHosts(inviter)) ?? {};
+  const prefix = encrypted || hosts.some(({ zone }) => zone !== undefined) ? STRICT_PREFIX : PREFIX;
   const authorityKey = await readFile(files.authorityKey, 'utf8');
   const token = tokenOf(authorityKey, expires).toString('hex');
   const authority = await readFile(files.authority, 'utf8');
   const invitation: Invitation = { cluster, host, port, authority, expires, token };
-  return PREFIX + Buffer.from(JSON.stringify(invitation)).toString('base64url');
+  return prefix + Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
 /** @throws OperatingError EINVAL */
 export function parseInvitation(text: string, cluster: string): Invitation {
-  const encoded = text.startsWith(PREFIX) ? text.slice(PREFIX.length) : '';
+  const encoded = text.startsWith(PREFIX) || text.startsWith(STRICT_PREFIX) ? text.slice(PREFIX.length) : '';
   const parsed = v.safeParse(json(invitationSchema), Buffer.from(encoded, 'base64url').toString());
   if (!parsed.success) {
     refuse('EINVAL', 'the invitation is wrong: this is none, or only a part of one', inviteHint(cluster));

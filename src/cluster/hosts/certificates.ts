@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
@@ -13,7 +14,7 @@ import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
 type Signer = Pick<Host, 'files'>;
 type Openssl = (...words: string[]) => Promise<void>;
 
-const configuration = (host: string): string => `
+const configuration = (hosts: readonly string[]): string => `
 [ca]
 default_ca = own
 [own]
@@ -22,6 +23,9 @@ serial = serial
 new_certs_dir = .
 default_md = sha256
 policy = names
+crl_extensions = revocations
+[revocations]
+authorityKeyIdentifier = keyid
 [names]
 commonName = supplied
 [req]
@@ -35,7 +39,7 @@ basicConstraints = critical, CA:false
 keyUsage = critical, digitalSignature
 extendedKeyUsage = serverAuth, clientAuth
 authorityKeyIdentifier = keyid
-subjectAltName = ${alternativeName(host)}
+subjectAltName = ${hosts.map(alternativeName).join()}
 `;
 
 /** Formats a time as YYYYMMDDHHMMSSZ. */
@@ -52,7 +56,7 @@ async function produce(
 ): Promise<void> {
   const cwd = await mkdtemp(join(files.folder, 'signing-'));
   try {
-    const contents = { index: '', config: configuration('localhost'), ...inputs };
+    const contents = { index: '', config: configuration(['localhost']), ...inputs };
     for (const [name, text] of Object.entries(contents)) {
       await writeFile(join(cwd, name), text);
     }
@@ -93,6 +97,19 @@ interface Profile {
   readonly issuer: readonly string[];
 }
 
+/** The other members of etcd know a host by its former address until its move is complete. */
+function namesOf({ host, formerHost }: Host): string[] {
+  return formerHost === undefined ? [host] : [host, formerHost];
+}
+
+function certifies(certificate: X509Certificate, host: Host): boolean {
+  const covers = (name: string): boolean => {
+    const match = isIP(name) === 0 ? certificate.checkHost(name) : certificate.checkIP(name);
+    return match !== undefined;
+  };
+  return certificate.serialNumber === serialOf(host.id) && namesOf(host).every(covers);
+}
+
 function hostProfile({ files, name, id }: Host): Profile {
   return {
     path: files.cert,
@@ -119,7 +136,7 @@ async function certify(host: Host, kind: 'authority' | 'host', nowMs: number): P
   const { files } = host;
   const { path, key, name, serial, lifeMs, issuer } = kind === 'host' ? hostProfile(host) : authorityProfile(host);
   await ensureKey(key);
-  await produce(host, path, { config: configuration(host.host), serial: `${serial}\n` }, async (openssl) => {
+  await produce(host, path, { config: configuration(namesOf(host)), serial: `${serial}\n` }, async (openssl) => {
     await openssl('req', '-config', 'config', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', 'request');
     const dates = ['-startdate', timeOf(nowMs - BACKDATE_MS), '-enddate', timeOf(nowMs + lifeMs)];
     const signing = [...issuer, '-keyfile', files.authorityKey, '-extensions', kind, ...dates];
@@ -142,14 +159,17 @@ export async function ensureCertificate(host: Host, nowMs: number): Promise<bool
   if (present !== undefined) {
     const hasBegun = Date.parse(present.validFrom) <= nowMs;
     const leftMs = Date.parse(present.validTo) - nowMs;
-    if (hasBegun && leftMs > CERTIFICATE_MS / 2) return false;
+    if (hasBegun && leftMs > CERTIFICATE_MS / 2 && certifies(present, host)) return false;
   }
 
   await certify(host, 'host', nowMs);
   return true;
 }
 
-/** Writes the list that etcd consults at each new connection. It is in DER, which every release of etcd reads. */
+/**
+ * Writes the list that etcd consults at each new connection. Since 3.6, etcd reads only DER and version 2, which openssl
+ * writes if the list has an extension.
+ */
 export function revokeHosts(signer: Signer, ids: readonly string[], nowMs: number): Promise<void> {
   const { files } = signer;
   // A line of openssl's database has the state, expiry, revocation (with a two-digit year), serial, file and subject.

@@ -77,6 +77,15 @@ export class Connection {
     }
   }
 
+  /** Works like `until`, for a step that has a result. */
+  async patiently<T>(step: () => Promise<T>): Promise<T> {
+    let result: T | undefined;
+    await this.until(async () => {
+      result = await step();
+    });
+    return result as T;
+  }
+
   /**
    * Repeats a step until it waits for nothing.
    * @throws OperatingError ETIMEDOUT with what it waited for, and the step's lasting errors

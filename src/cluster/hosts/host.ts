@@ -4,16 +4,30 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { asOperatingError, OperatingError, orElse, refuse } from '../../base/errors.js';
+import { STORE_PORT_OFFSET } from '../../base/net/host-access.js';
 import { hostFiles, type HostFiles } from '../../base/user-folders.js';
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
-import { hostEntries, hostListSchema, planSchema, type HostList, type HostRecord } from '../registry/hosts.js';
+import {
+  ETCD_PORT_OFFSET,
+  hostEntries,
+  type HostList,
+  hostListSchema,
+  type HostRecord,
+  planSchema,
+} from '../registry/hosts.js';
 import { replacePrivateFile, type Folders } from '../../pool/config/folders.js';
 import { isPoolName } from '../../pool/config/pool-definition.js';
 import { formatListen, s3SettingsSchema } from '../../pool/config/s3-settings.js';
 import { STORE_BUCKET } from '../registry/host-stores.js';
 
 /** A host uses five ports in a row. None is etcd's usual one, which the distribution's own service may hold. */
-export const PORT_OFFSETS = { node: 0, admission: 1, store: 2, etcd: 3, etcdPeers: 4 } as const;
+export const PORT_OFFSETS = {
+  node: 0,
+  admission: 1,
+  store: STORE_PORT_OFFSET,
+  etcd: ETCD_PORT_OFFSET,
+  etcdPeers: 4,
+} as const;
 export type Service = keyof typeof PORT_OFFSETS;
 export const SERVICES = Object.keys(PORT_OFFSETS) as Service[];
 
@@ -25,6 +39,13 @@ const settingsSchema = v.object({
   s3: v.pick(s3SettingsSchema, ['host', 'port', 'tls']),
   /** Only the host that has created the cluster has it. */
   plan: v.optional(planSchema),
+  /** Its name or address before the last change. */
+  formerHost: v.optional(v.string()),
+  /** The store is older than these settings, and the host has yet to find out whose it is. */
+  isReturning: v.optional(v.boolean()),
+  /** The key file that a new node remembers, and the systemd credential that the unit loads. */
+  keyFile: v.optional(v.string()),
+  credential: v.optional(v.string()),
 });
 export type HostSettings = v.InferOutput<typeof settingsSchema>;
 
@@ -44,8 +65,8 @@ export function urlOf(place: Place, service: Service): string {
 }
 
 export const isSamePlace = (a: Place, b: Place): boolean => a.host === b.host && a.port === b.port;
-export const storePool = (cluster: string): string => `${cluster}-store`;
-/** The prefix tells the store from that of an earlier host at the same address. */
+
+/** The prefix identifies the host, so the address stays valid when the host gets another endpoint. */
 export const storeAddress = (cluster: string, host: Place & { readonly id: string }): string =>
   `s3://${STORE_BUCKET}/${host.id}?endpoint=${urlOf(host, 'store')}&cluster=${cluster}`;
 export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
@@ -65,7 +86,7 @@ export function etcdSettings(host: Host): EtcdSettings {
 }
 
 /** The message never quotes the file, which holds secrets. */
-async function readJson<T>(path: string, schema: v.GenericSchema<unknown, T>): Promise<T | undefined> {
+export async function readJson<T>(path: string, schema: v.GenericSchema<unknown, T>): Promise<T | undefined> {
   const text = await readFile(path, 'utf8').catch((thrown: unknown) => {
     const error = asOperatingError(thrown, { path });
     if (error.code !== 'ENOENT') throw error;

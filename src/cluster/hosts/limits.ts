@@ -48,3 +48,11 @@ export const SCRUB_DAYS = 30;
 export const LOSS_CHECK_MS = 5000;
 /** How often a host asks its member of etcd, which may hang while its process runs. */
 export const MEMBER_CHECK_MS = 10_000;
+/** How often a host compares its installed etcd with the members. Either changes only with an upgrade. */
+export const RELEASE_CHECK_MS = 300_000;
+/** How often a locked host tries its stored key again, whose file system may be mounted late. */
+export const UNLOCK_RETRY_MS = 15_000;
+/** The hosts that stay need this much room for each byte of data, so that they are not full when one has retired. */
+export const RETIREMENT_MARGIN = 1.05;
+/** A drain that has left shards behind is started again after this time. */
+export const DRAIN_RETRY_MS = 5000;

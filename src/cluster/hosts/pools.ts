@@ -1,13 +1,22 @@
 /** Starts, asks and stops the two daemons of a host: its store, which is an ordinary pool, and its node. */
+import { allAnswers } from '../../admin/client/all-partitions.js';
 import { waitForExit } from '../../admin/client/pool-status.js';
-import type { Client } from '../../admin/operations.js';
+import type { AnswerOf, Client, ControlRequest } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { isErrno, refuse } from '../../base/errors.js';
-import { presentHosts, type HostList } from '../registry/hosts.js';
-import { findDefinition } from '../../pool/config/pool-definition.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
+import { DAY_MS } from '../../base/limits.js';
+import { connectS3 } from '../../data/disk/s3/connect.js';
+import { partitionName, storePool } from '../../pool/config/partition-name.js';
+import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
+import { listPages, withStore } from '../log/checkpoint-objects.js';
+import { type HostList, type HostRecord, presentHosts } from '../registry/hosts.js';
+import { changeDefinition, findDefinition } from '../../pool/config/pool-definition.js';
 import { launchDaemon, SERVE } from '../../pool/process/launch.js';
 import { STORE_BUCKET } from '../registry/host-stores.js';
-import type { Host } from './host.js';
+import { type Host, portOf, storeAddress } from './host.js';
+import { SCRUB_DAYS } from './limits.js';
 
 const STORE_USER = 'cluster';
 
@@ -17,15 +26,32 @@ async function reach({ folders }: Host, pool: string): Promise<Client | undefine
   return reachDaemon(folders, definition);
 }
 
+export async function isRunning(host: Host, pool: string): Promise<boolean> {
+  const client = await reach(host, pool);
+  client?.close();
+  return client !== undefined;
+}
+
+async function connect(host: Host, pool: string): Promise<Client> {
+  return (await reach(host, pool)) ?? refuse('ENOTCONN', `pool "${pool}" is not running`);
+}
+
+/** Asks the leaders through this host's node. @throws OperatingError unless all answer */
+export function askPartitions<R extends ControlRequest>(host: Host, request: R): Promise<AnswerOf<R['verb']>[]> {
+  const { cluster } = host;
+  return askPool(host, cluster, (node) =>
+    allAnswers(node, (partition) => connect(host, partitionName(cluster, partition)), request),
+  );
+}
+
 /** @throws OperatingError ENOTCONN if the pool's daemon does not run */
 export async function askPool<T>(host: Host, pool: string, work: (client: Client) => Promise<T>): Promise<T> {
-  const client = await reach(host, pool);
-  if (client === undefined) refuse('ENOTCONN', `pool "${pool}" is not running`);
+  const client = await connect(host, pool);
   return work(client).finally(() => client.close());
 }
 
 /** The daemon's keeper starts it again after a crash. */
-export async function startPool(host: Host, pool: string): Promise<void> {
+export async function startPool(host: Host, pool: string, unlock?: () => Promise<PoolKeys>): Promise<void> {
   const client = await reach(host, pool);
   if (client !== undefined) {
     const { opened_for: work } = await client.request({ verb: 'stop-progress' }).finally(() => client.close());
@@ -33,7 +59,9 @@ export async function startPool(host: Host, pool: string): Promise<void> {
     refuse('EBUSY', `a command has pool "${pool}" open`);
   }
 
+  const keys = await unlock?.();
   await launchDaemon({
+    keys,
     folders: host.folders,
     pool,
     mountpoint: undefined,
@@ -54,6 +82,48 @@ export async function stopPool(host: Host, pool: string): Promise<void> {
     if (!isErrno(thrown, 'ECONNRESET')) throw thrown;
   } finally {
     client?.close();
+  }
+}
+
+/** Makes the store listen on the host's address. */
+export async function configureStore(host: Host): Promise<void> {
+  const { folders, files, cluster } = host;
+  const listening = { host: host.bind, port: portOf(host, 'store'), tls: { cert: files.cert, key: files.key } };
+  await changeDefinition(folders, storePool(cluster), (before) => {
+    if (before.s3 !== undefined) return { ...before, s3: { ...before.s3, ...listening } };
+    return {
+      ...before,
+      s3: { ...listening, region: DEFAULT_REGION, signatureV2: false },
+      settings: { scrubIntervalMs: SCRUB_DAYS * DAY_MS, ...before.settings },
+    };
+  });
+}
+
+/** Returns those of the hosts whose shards a store has. */
+export async function ownersOfShards(client: Client, hosts: readonly HostRecord[]): Promise<HostRecord[]> {
+  const owners: HostRecord[] = [];
+  for (const each of hosts) {
+    const found = await client
+      .request({ verb: 'lock-show', path: `/${STORE_BUCKET}/${each.id}` })
+      .catch(ignoreCodes('ENOENT'));
+    if (found !== undefined) owners.push(each);
+  }
+  return owners;
+}
+
+/** Deletes what the store holds for a removed host that had its disks. No partition refers to that. */
+export async function freeRemovedShards(host: Host, list: HostList, isStopped: () => boolean): Promise<void> {
+  const removed = list.hosts.filter(({ id, state }) => state === 'removed' && id !== host.id);
+  if (removed.length === 0) return;
+  const owners = await askPool(host, storePool(host.cluster), (client) => ownersOfShards(client, removed));
+  const wholeBucket = storeAddress(host.cluster, { ...host, id: '' });
+  for (const { id } of owners) {
+    await withStore(connectS3, wholeBucket, async (client) => {
+      for await (const { objects } of listPages(client, `${id}/`)) {
+        if (isStopped()) return;
+        await client.delete(objects.map(({ key }) => key));
+      }
+    });
   }
 }
 

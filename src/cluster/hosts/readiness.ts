@@ -1,22 +1,15 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
-import { requestStatus } from '../../admin/client/pool-status.js';
-import { partitionNames } from '../../pool/config/partition-name.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { partitionsOf, readRegistry } from '../registry/registry.js';
 import { holderReports } from '../registry/report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { Connection, Waiting } from './connection.js';
-import { memberOf, wantedMembers } from './etcd-member.js';
-import { askPool } from './pools.js';
+import { memberOf, nextChange } from './etcd/member.js';
+import { wantedMembers } from './etcd/vote-plan.js';
+import { askPartitions } from './pools.js';
 
-/** Asks the leaders through this host's node. */
-export async function partitionStates({ kv, host }: Connection): Promise<StatusReport[]> {
-  const states: StatusReport[] = [];
-  const { config } = await readRegistry(kv);
-  for (const pool of partitionNames(config)) {
-    states.push(await askPool(host, pool, requestStatus));
-  }
-  return states;
+export function partitionStates({ host }: Connection): Promise<StatusReport[]> {
+  return askPartitions(host, { verb: 'status' });
 }
 
 interface Wanted {
@@ -32,7 +25,8 @@ export function awaitServices(
 ): Promise<void> {
   const { host, etcd, kv } = connection;
   return connection.until(async (): Promise<Waiting | void> => {
-    const { list, states } = await connection.hosts();
+    const hosts = await connection.hosts();
+    const { list, states } = hosts;
     const active = activeHosts(list);
     const running = presentHosts(list).filter(
       ({ id, state }) => id === host.id || (state === 'active' && states.has(id)),
@@ -46,10 +40,15 @@ export function awaitServices(
 
     const members = await etcd.members();
     const voters = active.filter((each) => memberOf(members, each)?.isLearner === false);
-    if (!ignoresEtcd && voters.length < wantedMembers(list)) {
-      return { state: `etcd has ${voters.length} of its ${wantedMembers(list)} members${problems}` };
+    if (!ignoresEtcd && voters.length < wantedMembers(active)) {
+      return { state: `etcd has ${voters.length} of its ${wantedMembers(active)} members${problems}` };
     }
 
+    // Hosts without zones may run an earlier release, which keeps a spare vote.
+    const movesVotes = !ignoresEtcd && active.some(({ zone }) => zone !== undefined);
+    const { joins, leaves } = nextChange(hosts, members);
+    if (movesVotes && (joins ?? leaves) !== undefined)
+      return { state: `etcd's members are being spread over the zones${problems}` };
     if (!withNodes) return;
     const { alive, leaders, config } = await readRegistry(kv);
     const hasNode = active.some(({ id }) => id === host.id);

@@ -3,28 +3,24 @@
  * shuts it out, only when no partition needs that store. The partitions themselves refuse to give up a store that holds
  * the only copy of something.
  */
-import { systemRandom } from '../../base/async/clock.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { tryPort } from '../../base/net/ports.js';
+import { isActive } from '../../engine/durability/jobs/progress.js';
+import type { DrainResult } from '../../engine/durability/repair/drain.js';
 import { removeNode } from '../registry/changes.js';
-import { activeHosts, presentHosts, type HostRecord } from '../registry/hosts.js';
+import { activeHosts, hostNamed, type HostRecord, presentHosts } from '../registry/hosts.js';
 import { findRegistry } from '../registry/registry.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { storeIn } from '../registry/host-stores.js';
 import type { Connection, Waiting } from './connection.js';
-import { memberOf, otherVoters } from './etcd-member.js';
+import { memberOf, removeVoter } from './etcd/member.js';
 import { isSamePlace, portOf } from './host.js';
-import { HOSTS_MIN, PORT_MS } from './limits.js';
+import { DRAIN_RETRY_MS, HOSTS_MIN, PORT_MS } from './limits.js';
 import { askPool } from './pools.js';
 import { awaitRedundancy, awaitServices, partitionStates, waitingFor } from './readiness.js';
-
-export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: string): HostRecord {
-  const hint = `"ostraka cluster status ${cluster}" lists the hosts.`;
-  return (
-    hosts.findLast((each) => each.name === name) ?? refuse('ENOENT', `cluster "${cluster}" has no host "${name}"`, hint)
-  );
-}
+import { checkRoom, ROOM_HINT } from './room.js';
 
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */
 async function release(connection: Connection, old: HostRecord, isDead: boolean): Promise<Waiting | void> {
@@ -41,17 +37,10 @@ async function release(connection: Connection, old: HostRecord, isDead: boolean)
   if (isAddressTaken) return;
   const member = memberOf(await etcd.members(), old);
   if (member === undefined) return;
-  if (!isDead && !member.isLearner) {
-    const { all, away } = await otherVoters(etcd, member);
-    const [silent] = away;
-    if (silent !== undefined) return { state: `etcd's member "${silent.name}" does not answer` };
-    const [successor] = all;
-    if (successor !== undefined && (await etcd.isHealthy(member))) await etcd.handOver(member, successor);
-  }
-  await etcd.remove(member);
+  return isDead || member.isLearner ? etcd.remove(member) : removeVoter(etcd, member);
 }
 
-async function checkDead(connection: Connection, old: HostRecord): Promise<Waiting | void> {
+export async function checkDead(connection: Connection, old: HostRecord): Promise<Waiting | void> {
   const { cluster } = connection.host;
   const connectFailure = await tryPort(old.host, portOf(old, 'admission'), PORT_MS);
   if (connectFailure === undefined) {
@@ -73,6 +62,69 @@ export async function releaseDead(connection: Connection, old: HostRecord): Prom
   return release(connection, old, true);
 }
 
+async function checkStillLeaving(connection: Connection, old: HostRecord): Promise<void> {
+  const { list } = await connection.hosts();
+  if (activeHosts(list).some(({ id }) => id === old.id))
+    refuse('ECANCELED', `the retirement of "${old.name}" was cancelled`);
+}
+
+/** The partition that is asked passes the change on to the others. */
+function setDraining({ host }: Connection, status: StatusReport, old: HostRecord, on: boolean): Promise<unknown> {
+  const disk = String(storeIn(status, old)?.number);
+  return askPool(host, status.pool, (client) => client.request({ verb: 'disk-drain', disk, on }));
+}
+
+function isEmptied(status: StatusReport, old: HostRecord): boolean {
+  const job = status.jobs.find(({ kind }) => kind === 'drain');
+  if (job === undefined || isActive(job)) return false;
+  const { emptyDisks = [] } = (job.result ?? {}) as Partial<DrainResult>;
+  return emptyDisks.some((number) => number === storeIn(status, old)?.number);
+}
+
+const hasNoRoom = ({ problems }: StatusReport): boolean => problems.some(({ code }) => code === 'pool-full');
+
+async function giveUp(connection: Connection, old: HostRecord): Promise<never> {
+  await cancelRetirement(connection, old.name);
+  return refuse('ENOSPC', `the other hosts have run out of room, so "${old.name}" stays in the cluster`, ROOM_HINT);
+}
+
+/** Lets a leaving host stay. Resolves with false if it was not leaving. */
+export async function cancelRetirement(connection: Connection, name: string): Promise<boolean> {
+  const { cluster } = connection.host;
+  let wasLeaving = false;
+  const cancel = async (): Promise<void> => {
+    const { list, states } = await connection.hosts();
+    const old = hostNamed(presentHosts(list), name, cluster);
+    const successor = presentHosts(list).find(({ replaces }) => replaces === old.id);
+    if (successor !== undefined) {
+      refuse('EEXIST', `host "${successor.name}" is replacing "${name}"`, 'Repeat "ostraka cluster join" there.');
+    }
+    const isFormed = (await findRegistry(connection.kv)) !== undefined;
+    const partitions = isFormed ? await partitionStates(connection) : [];
+    const stores = partitions.map((each) => storeIn(each, old)?.state);
+    if (old.state === 'leaving' && stores.includes(undefined)) {
+      refuse(
+        'EALREADY',
+        `the data of "${name}" has moved already`,
+        'Repeat the command without --cancel. The machine can then join as a new host.',
+      );
+    }
+    if (stores.includes('failed') && !states.has(old.id))
+      refuse('EINVAL', `host "${name}" is not running`, 'Start it first.');
+    // An interrupted command may have begun the drain of a host that is still active.
+    wasLeaving ||= old.state === 'leaving' || stores.includes('draining') || stores.includes('failed');
+    const [first] = partitions;
+    if (first !== undefined && wasLeaving) {
+      // Only a drain reads a failed store again.
+      if (stores.includes('failed')) await setDraining(connection, first, old, true);
+      await setDraining(connection, first, old, false);
+    }
+    if (old.state === 'leaving') await connection.putHosts({ ...old, state: 'active' });
+  };
+  await connection.until(() => connection.exclusively(cancel));
+  return wasLeaving;
+}
+
 /** Waits until the host's store has left every partition, and then shuts the host out. */
 export async function finishRemoval(connection: Connection, old: HostRecord, isDead: boolean): Promise<void> {
   if (old.state === 'removed') return;
@@ -80,6 +132,7 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
   await connection.until(async (): Promise<Waiting | void> => {
     const registry = await findRegistry(kv);
     if (registry === undefined) return;
+    await checkStillLeaving(connection, old);
     const partitions = await partitionStates(connection);
     const holding = partitions.filter((each) => storeIn(each, old) !== undefined);
     const [status] = holding;
@@ -89,10 +142,21 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
     );
     if (lost !== undefined) return takeBack(connection, old, lost);
 
+    const full = isDead ? undefined : holding.find((each) => !isEmptied(each, old) && hasNoRoom(each));
+    if (full !== undefined) return giveUp(connection, old);
     const waiting = holding.map((each) => waitingFor(`the store of "${old.name}" still has shards`, each));
     const busy = waiting.find(({ advances }) => advances);
     if (busy !== undefined) return busy;
     const disk = String(storeIn(status, old)?.number);
+    // The store leaves no partition before it can leave all, so that the retirement can still be cancelled.
+    if (!isDead && !holding.every((each) => isEmptied(each, old))) {
+      await connection.exclusively(async () => {
+        await checkStillLeaving(connection, old);
+        await setDraining(connection, status, old, true);
+      });
+      await systemClock.sleep(DRAIN_RETRY_MS);
+      return waiting[0];
+    }
     // A partition drops a failed store by itself once it has rebuilt the shards.
     await askPool(host, status.pool, (client) => client.request({ verb: 'disk-remove', disk, force: isDead })).catch(
       ignoreCodes('ENOENT'),
@@ -103,6 +167,7 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
   // The successor in etcd votes before a living member goes.
   if (!isDead) await awaitServices(connection);
   const shutOut = async (): Promise<Waiting | void> => {
+    await checkStillLeaving(connection, old);
     const waiting = await release(connection, old, isDead);
     if (waiting !== undefined) return waiting;
     return connection.putHosts({ ...old, state: 'removed' });
@@ -115,10 +180,7 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
   const waiting = waitingFor(`some data cannot be rebuilt without the store of "${old.name}"`, status);
   const { states } = await connection.hosts();
   if (states.has(old.id)) {
-    const disk = String(storeIn(status, old)?.number);
-    await askPool(connection.host, status.pool, (client) =>
-      client.request({ verb: 'disk-drain', disk, on: true }),
-    ).catch(ignoreCodes('ENODEV'));
+    await setDraining(connection, status, old, true).catch(ignoreCodes('ENODEV'));
   } else if (!status.jobs.some(({ kind, state }) => kind === 'heal' && state === 'running')) {
     refuse(
       'EIO',
@@ -131,7 +193,11 @@ async function takeBack(connection: Connection, old: HostRecord, status: StatusR
 }
 
 /** Moves the host's data to the others, and removes it. */
-export async function retireHost(connection: Connection, name: string, isDead: boolean): Promise<void> {
+export async function retireHost(
+  connection: Connection,
+  name: string,
+  { isDead, force }: Record<'isDead' | 'force', boolean>,
+): Promise<void> {
   const { host, kv } = connection;
   const { cluster } = host;
   const { list } = await connection.hosts();
@@ -160,6 +226,7 @@ export async function retireHost(connection: Connection, name: string, isDead: b
     const partitions = isFormed ? await partitionStates(connection) : [];
     const status = partitions.find((each) => storeIn(each, old) !== undefined);
     if (status !== undefined) {
+      if (old.state === 'active' && !force) await checkRoom(connection, partitions, old);
       const disk = String(storeIn(status, old)?.number);
       await askPool(host, status.pool, (client) =>
         isDead

@@ -2,226 +2,77 @@
  * What `cluster create` and `cluster join` with an invitation do. Every step first looks whether it has been done, so a
  * command can be repeated. Whatever may refuse a machine comes before the cluster learns of it.
  */
-import { Buffer } from 'node:buffer';
-import { lookup } from 'node:dns/promises';
-import { once } from 'node:events';
-import { readFile, rm } from 'node:fs/promises';
-import { createServer, isIP, type Server } from 'node:net';
+import { readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { systemClock, systemRandom } from '../../base/async/clock.js';
-import { newUuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
-import { ignoreAbsent } from '../../base/expected-errors.js';
-import { DAY_MS } from '../../base/limits.js';
 import { tryPort } from '../../base/net/ports.js';
-import { hostFiles } from '../../base/user-folders.js';
-import { parseCode, type Code } from '../../base/values/code.js';
+import { parseCode } from '../../base/values/code.js';
+import { checkCode } from '../../pool/config/code.js';
+import type { Operation } from '../api/key-value.js';
 import { HOSTS_KEY } from '../api/keys.js';
-import { activeHosts, presentHosts, type HostList, type HostRecord, type Hosts } from '../registry/hosts.js';
+import type { ClusterEncryption, ClusterSlots } from '../node/partition/create-partition.js';
+import { activeHosts, type HostList, hostNamed, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
 import { findRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
-import { ensureFolder, type Folders } from '../../pool/config/folders.js';
-import {
-  changeDefinition,
-  checkPoolName,
-  dataPlaces,
-  findDefinition,
-  nameTaken,
-} from '../../pool/config/pool-definition.js';
-import { DEFAULT_REGION, formatListen, type Listening } from '../../pool/config/s3-settings.js';
 import { NO_SUPERBLOCK } from '../../data/disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
-import { createPool } from '../../pool/offline/create-pool.js';
-import { checkPorts, requestAdmission, type Invitation } from './admission.js';
-import { ensureAuthority, ensureCertificate, revokeHosts } from './certificates.js';
+import { checkPorts } from './admission.js';
 import type { Connection, Waiting } from './connection.js';
-import { ensureEtcd, findEtcd, hasEtcdData, memberOf } from './etcd-member.js';
+import { memberOf } from './etcd/member.js';
+import { ensureEtcd, hasEtcdData } from './etcd/process.js';
+import { checkMayJoin } from './etcd/releases.js';
 import {
   etcdFolder,
-  findHost,
+  type Host,
   isSamePlace,
-  knownHosts,
   portOf,
   refuseRemoved,
   rememberHosts,
-  SERVICES,
   storeAddress,
-  storePool,
-  updateFile,
   urlOf,
-  writeHost,
-  type Host,
-  type Place,
 } from './host.js';
+import { putFirstSlots } from './keys.js';
 import { PORT_MS, SCRUB_DAYS } from './limits.js';
 import { askPool } from './pools.js';
-import { findProcess } from './processes.js';
+import type { Store } from './preparation.js';
 import { awaitRedundancy, awaitServices, partitionStates, waitingFor } from './readiness.js';
-import { finishRemoval, hostNamed, releaseDead } from './removal.js';
+import { finishRemoval, releaseDead } from './removal.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { storeIn, storesIn } from '../registry/host-stores.js';
 
-export interface WantedHost extends Place {
-  readonly cluster: string;
-  readonly name: string;
-  readonly s3: Listening;
-  readonly disks: readonly string[];
-  readonly diskCode: Code | undefined;
-  readonly plan?: HostList['plan'];
+function recordOf({ id, name, host, port, secret, zone }: Host, { code, disks }: Store): HostRecord {
+  return { id, name, host, port, secret, zone, code, disks, state: 'active' };
 }
 
-type Store = Pick<HostRecord, 'code' | 'disks'> & { readonly warnings: readonly string[] };
-
-const nowMs = (): number => systemClock.now().seconds * 1000;
-
-/** Debian resolves a machine's own name to a loopback address, so a host with a name listens on all addresses. */
-async function bindAddressOf(host: string): Promise<string> {
-  if (isIP(host) !== 0) return host;
-  const found = await lookup(host, { all: true }).catch(ignoreFailure);
-  if (found === undefined) {
-    refuse(
-      'EINVAL',
-      `the name ${host} is unknown to this machine`,
-      'Give --advertise a name or address that all hosts reach.',
-    );
-  }
-  return found.some(({ family }) => family === 6) ? '::' : '0.0.0.0';
-}
-
-/** Returns this machine's settings, which are new unless an earlier attempt has got far enough to store them. */
-async function resolveHost(folders: Folders, wanted: WantedHost): Promise<Host> {
-  const { cluster, name, host, port, s3, plan } = wanted;
-  for (const pool of [cluster, storePool(cluster)]) checkPoolName(pool);
-  await findEtcd();
-
-  const earlier = await findHost(folders, cluster);
-  if (earlier === undefined) {
-    if ((await findDefinition(folders, cluster)) !== undefined) throw nameTaken(cluster);
-    const store = storePool(cluster);
-    if ((await findDefinition(folders, store)) !== undefined) {
-      refuse(
-        'EEXIST',
-        `a pool named "${store}" already exists`,
-        `If it is left from a host that was removed, run: ostraka destroy ${store}`,
-      );
-    }
-    return {
-      id: newUuid(systemRandom),
-      secret: Buffer.from(systemRandom.bytes(20)).toString('hex'),
-      cluster,
-      name,
-      host,
-      port,
-      s3,
-      plan,
-      bind: await bindAddressOf(host),
-      folders,
-      files: hostFiles(folders, cluster),
-    };
-  }
-
-  refuseRemoved(earlier, await knownHosts(earlier));
-  if (earlier.name !== name || !isSamePlace(earlier, wanted) || !isDeepStrictEqual(earlier.plan, plan)) {
-    refuse(
-      'EEXIST',
-      `this machine was set up with other options, as host "${earlier.name}" ` +
-        `of cluster "${cluster}" at ${formatListen(earlier)}`,
-      `Repeat that command, or forget the cluster with: ostraka cluster leave ${cluster} --force`,
-    );
-  }
-  return { ...earlier, s3 };
-}
-
-const LISTEN_FAILURES: Readonly<Record<string, string>> = {
-  EADDRINUSE: 'the port is in use',
-  EADDRNOTAVAIL: 'this machine has no such address',
-};
-
-/** Holds the host's ports while `work` runs, which shows that they are free, and lets another host try them. */
-async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<T> {
-  const servicePlaces = SERVICES.map((service) => ({ host: host.bind, port: portOf(host, service) }));
-  const places = [...servicePlaces, host.s3];
-  const servers: Server[] = [];
-  try {
-    for (const place of places) {
-      const server = createServer((socket) => socket.destroy());
-      await once(server.listen(place.port, place.host), 'listening').catch((thrown: unknown) => {
-        const { code } = asOperatingError(thrown);
-        const why = LISTEN_FAILURES[code] ?? code;
-        const option = place === host.s3 ? '--listen' : '--advertise';
-        refuse('EINVAL', `cannot listen on ${formatListen(place)}: ${why}`, `Choose another with ${option}.`);
-      });
-      servers.push(server);
-    }
-    return await work();
-  } finally {
-    await Promise.all(servers.map((server) => once(server.close(), 'close')));
-  }
-}
-
-async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): Promise<Store> {
-  const { folders, files } = host;
-  const name = storePool(host.cluster);
-  const present = await findDefinition(folders, name);
-  const { definition, warnings } =
-    present === undefined
-      ? await createPool({ folders, name, disks, code, witnesses: [], zones: [] })
-      : { definition: present, warnings: [] };
-
-  const places = dataPlaces(definition.members);
-  if (present !== undefined && !isDeepStrictEqual(places.toSorted(), disks.toSorted())) {
-    refuse(
-      'EEXIST',
-      `this host's store has the disks ${places.join(', ')}`,
-      `Give those. "ostraka disk" changes the disks of pool "${name}".`,
-    );
-  }
-
-  const listening = { host: host.bind, port: portOf(host, 'store'), tls: { cert: files.cert, key: files.key } };
-  if (definition.s3 === undefined) {
-    await changeDefinition(folders, name, (before) => ({
-      ...before,
-      s3: { ...listening, region: DEFAULT_REGION, signatureV2: false },
-      settings: { ...before.settings, scrubIntervalMs: SCRUB_DAYS * DAY_MS },
-    }));
-  }
-  return { code: definition.code, disks: places, warnings };
-}
-
-function recordOf({ id, name, host, port, secret }: Host, { code, disks }: Store): HostRecord {
-  return { id, name, host, port, secret, code, disks, state: 'active' };
-}
-
-/** Writes the files and creates the store of the first host. */
-export async function prepareFounder(folders: Folders, wanted: WantedHost): Promise<{ host: Host; store: Store }> {
-  const host = await resolveHost(folders, wanted);
-  const isNew = (await knownHosts(host)) === undefined && (await findProcess(host, 'host')) === undefined;
-  if (isNew && (await findProcess(host, 'etcd')) === undefined) await withPorts(host, () => Promise.resolve());
-
-  await ensureFolder(host.files.folder, true);
-  await writeHost(host);
-  if (isNew) {
-    await ensureAuthority(host, nowMs());
-    await ensureCertificate(host, nowMs());
-    await revokeHosts(host, [], nowMs());
-    await updateFile(host.files.members, `${urlOf(host, 'etcd')}\n`);
-  }
-  return { host, store: await ensureStore(host, wanted) };
-}
-
-function putFirstList(connection: Connection, list: HostList): Promise<void> {
-  const puts = [{ put: HOSTS_KEY, value: encodeRecord(list) }, putScope('all')];
+function putFirstList(connection: Connection, list: HostList, slots?: ClusterSlots): Promise<void> {
+  const puts: Operation[] = [{ put: HOSTS_KEY, value: encodeRecord(list) }, putScope('all')];
+  if (slots !== undefined) puts.push(putFirstSlots(slots));
   return connection.until(async () => {
     await connection.kv.transact([{ key: HOSTS_KEY, createRevision: 0 }], puts);
   });
 }
 
-/** Writes the first list of hosts into the etcd that the founder has started. */
-export async function foundCluster(connection: Connection, plan: HostList['plan'], store: Store): Promise<void> {
-  await putFirstList(connection, { version: 1, plan, hosts: [recordOf(connection.host, store)] });
+/** Writes the first list of hosts into the etcd that the founder has started, unless an earlier attempt has. */
+export async function foundCluster(
+  connection: Connection,
+  plan: HostList['plan'],
+  store: Store,
+  slots: ClusterSlots | undefined,
+): Promise<void> {
+  const { host } = connection;
+  const encrypted = slots !== undefined;
+  await putFirstList(connection, { version: 1, plan, encrypted, hosts: [recordOf(host, store)] }, slots);
   await awaitServices(connection);
+  const { list } = await connection.hosts();
+  if ((list.encrypted ?? false) !== encrypted) {
+    refuse(
+      'EEXIST',
+      `cluster "${host.cluster}" was created ${encrypted ? 'without' : 'with'} --encrypt`,
+      `Repeat that command, or forget the cluster with: ostraka cluster leave ${host.cluster} --force`,
+    );
+  }
 }
 
 /**
@@ -250,43 +101,6 @@ export async function refoundEtcd(connection: Connection, list: HostList): Promi
   await putFirstList(connection, list);
 }
 
-/**
- * Gets a machine admitted, and writes its files and its store. A host that is in the list already needs no valid
- * invitation.
- */
-export async function prepareJoiner(
-  folders: Folders,
-  wanted: WantedHost,
-  invitation: Invitation,
-): Promise<{ host: Host; store: Store }> {
-  const host = await resolveHost(folders, wanted);
-  const { files, cluster } = host;
-  const earlier = await findHost(folders, cluster);
-  const authority = earlier === undefined ? undefined : await readFile(files.authority, 'utf8').catch(ignoreAbsent);
-  if (authority !== undefined && authority !== invitation.authority) {
-    refuse(
-      'EEXIST',
-      `this machine belongs to another cluster named "${cluster}"`,
-      `Forget it with: ostraka cluster leave ${cluster} --force`,
-    );
-  }
-
-  if ((await knownHosts(host)) === undefined) {
-    const { authorityKey, members } = await withPorts(host, () => requestAdmission(invitation, host));
-    await ensureFolder(files.folder, true);
-    await updateFile(files.authority, invitation.authority);
-    await updateFile(files.authorityKey, authorityKey);
-    await updateFile(files.members, members);
-    // The settings come last, because they say that the other files are there.
-    await writeHost(host);
-    await ensureCertificate(host, nowMs());
-    await revokeHosts(host, [], nowMs());
-  } else {
-    await writeHost(host);
-  }
-  return { host, store: await ensureStore(host, wanted) };
-}
-
 /** The caller holds the lock. */
 async function changeOwnRecord(connection: Connection, change: Partial<HostRecord>): Promise<void> {
   const { list } = await connection.hosts();
@@ -299,13 +113,9 @@ async function changeOwnRecord(connection: Connection, change: Partial<HostRecor
 /** A repeated command must name the same dead host as the one that has put this host into the list. */
 function checkSamePredecessor(cluster: string, list: HostList, own: HostRecord, replaces: string): void {
   const predecessor = list.hosts.find(({ id }) => id === own.replaces);
-  if (predecessor?.name === replaces) return;
-
-  const renewHint =
-    `To give it a new store, run "ostraka cluster stop ${cluster}" and "ostraka destroy ${storePool(cluster)}", ` +
-    'and join without --replace.';
-  const retireHint = `Run: ostraka cluster retire ${cluster} --host ${replaces} --dead`;
-  const hint = replaces === own.name ? renewHint : retireHint;
+  // A host that has taken its disks back has taken its own place.
+  if (predecessor?.name === replaces || own.name === replaces) return;
+  const hint = `Run: ostraka cluster retire ${cluster} --host ${replaces} --dead`;
   refuse('EEXIST', `this host has joined already, and not in place of "${replaces}"`, hint);
 }
 
@@ -318,6 +128,14 @@ async function addOwnRecord(
 ): Promise<void> {
   const { host, etcd } = connection;
   const old = replaces === undefined ? undefined : hostNamed(presentHosts(first.list), replaces, host.cluster);
+  if (old !== undefined && host.zone !== undefined && host.zone !== old.zone) {
+    refuse(
+      'EINVAL',
+      `a host that replaces "${old.name}" gets its zone`,
+      `Leave out --zone. For another zone, join without --replace, and run: ostraka cluster retire ${host.cluster} --host ${old.name} --dead`,
+    );
+  }
+  await connection.until(() => checkMayJoin(connection.kv));
   const members = await etcd.members();
   const hasSameNameOrAddress = (other: HostRecord): boolean => other.name === host.name || isSamePlace(other, host);
   for (const other of presentHosts(first.list)) {
@@ -347,7 +165,7 @@ async function addOwnRecord(
     }
     const waiting = await releaseDead(connection, old);
     if (waiting !== undefined) return waiting;
-    return connection.putHosts({ ...record, replaces: old.id });
+    return connection.putHosts({ ...record, zone: old.zone, replaces: old.id });
   };
   await connection.until(() => connection.exclusively(add));
 }
@@ -358,7 +176,14 @@ export async function enlist(connection: Connection, store: Store, replaces: str
   const first = await connection.hosts();
   const own = first.list.hosts.find(({ id }) => id === host.id);
   refuseRemoved(host, first.list);
-  if (own?.state === 'leaving') refuse('EPERM', 'this host is being retired or replaced');
+  if (own?.state === 'leaving') {
+    await rememberHosts(host, first.list);
+    refuse(
+      'EPERM',
+      'this host is being retired or replaced',
+      `Start it with "ostraka cluster start ${host.cluster}". To keep it, then run: ostraka cluster retire ${host.cluster} --host ${own.name} --cancel`,
+    );
+  }
   if (own !== undefined && replaces !== undefined) checkSamePredecessor(host.cluster, first.list, own, replaces);
 
   if (own === undefined) {
@@ -376,21 +201,33 @@ export async function enlist(connection: Connection, store: Store, replaces: str
 /**
  * Creates the partitions on the stores of all hosts, once enough have joined. Resolves with whether the cluster exists.
  */
-async function formCluster(connection: Connection, warn: (texts: readonly string[]) => void): Promise<boolean> {
+async function formCluster(connection: Connection, { warn, encryption }: Joining): Promise<boolean> {
   const { kv, host } = connection;
   if ((await findRegistry(kv)) !== undefined) return true;
   const { list } = await connection.hosts();
   const { hosts, code, partitions, lease } = list.plan;
   if (activeHosts(list).length < hosts) return false;
 
-  const disks = activeHosts(list).map((each) => ({ address: storeAddress(host.cluster, each) }));
+  const disks = activeHosts(list).map((each) => ({ address: storeAddress(host.cluster, each), zone: each.zone }));
+  if (list.encrypted === true && encryption === undefined) {
+    refuse('ENOENT', "etcd has lost the cluster's keys", `Run: ostraka recover ${host.cluster}`);
+  }
+  try {
+    checkCode(
+      parseCode(code),
+      disks.map(({ zone }) => zone),
+    );
+  } catch (thrown) {
+    warn([`${asOperatingError(thrown).message}. Join a host in another zone.`]);
+    return false;
+  }
   const warnings = await createCluster(kv, {
     name: host.cluster,
     partitions,
     code: parseCode(code),
     leaseSeconds: lease,
     disks,
-    secrets: undefined,
+    encryption: encryption && (() => Promise.resolve(encryption)),
     progress: () => undefined,
   });
   warn(warnings);
@@ -422,13 +259,15 @@ async function addStore(
   }
 
   // The partition that is asked changes last, so the first that needs the change tells what all need.
-  const directory = storeAddress(cluster, host);
+  const directory = own?.path.replace(/\/partition-\d+\?/, '?') ?? storeAddress(cluster, host);
+  const { list } = await connection.hosts();
+  const zone = list.hosts.find(({ id }) => id === host.id)?.zone ?? null;
   const oldStore = old === undefined ? undefined : storeIn(status, old);
   const disk = own ?? oldStore;
   const answer = await askPool(host, status.pool, (client) =>
     disk
       ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force })
-      : client.request({ verb: 'disk-add', directory, zone: null }),
+      : client.request({ verb: 'disk-add', directory, zone }),
   ).catch((thrown: unknown) => {
     const { code, message, subcode } = asOperatingError(thrown);
     if (subcode !== SUBCODES.wouldLoseData) throw thrown;
@@ -446,6 +285,7 @@ interface Joining {
   readonly warn: (texts: readonly string[]) => void;
   /** The store that is replaced may have the only copy of some data. */
   readonly force: boolean;
+  readonly encryption: ClusterEncryption | undefined;
 }
 
 /** Makes the running host's store a part of the cluster. Resolves with false if the cluster waits for more hosts. */
@@ -461,7 +301,7 @@ export async function completeJoin(connection: Connection, joining: Joining): Pr
     const { list } = await connection.hosts();
     const own = list.hosts.find(({ id }) => id === host.id);
     old = list.hosts.find(({ id }) => id === own?.replaces);
-    isFormed = await connection.exclusively(() => formCluster(connection, joining.warn));
+    isFormed = await connection.exclusively(() => formCluster(connection, joining));
   });
   if (isFormed) {
     await connection.until(() => addStore(connection, old, joining));
@@ -495,11 +335,4 @@ async function scheduleScrubs(connection: Connection): Promise<void> {
       if (days === 0) await client.request({ verb: 'scrub-schedule', days: SCRUB_DAYS });
     });
   }
-}
-
-/** Removes what makes this machine a host, whose services have stopped. The store's pool stays. */
-export async function forgetHost(host: Host): Promise<void> {
-  await rm(dirname(etcdFolder(host)), { recursive: true, force: true });
-  await rm(host.files.settings);
-  await rm(host.files.folder, { recursive: true, force: true });
 }

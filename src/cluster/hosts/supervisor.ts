@@ -5,19 +5,26 @@
  */
 import { writeFile } from 'node:fs/promises';
 import type { Server } from 'node:https';
+import { isDeepStrictEqual } from 'node:util';
+import { completeAnswers, fanOut } from '../../admin/api/fan-out.js';
 import { requestStatus } from '../../admin/client/pool-status.js';
+import { smartWarnings } from '../../admin/monitoring/events/conditions.js';
 import { systemClock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { within } from '../../base/async/waiting.js';
-import { allSettled, asOperatingError, ignoreFailure } from '../../base/errors.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
 import type { Log } from '../../base/log.js';
 import { steady } from '../../base/tasks/backoff.js';
 import { Task } from '../../base/tasks/task.js';
 import type { Lease } from '../api/key-value.js';
 import { HOST_STATES_PREFIX } from '../api/keys.js';
-import { partitionNames } from '../../pool/config/partition-name.js';
+import { partitionName, storePool } from '../../pool/config/partition-name.js';
+import type { ClusterSlots } from '../node/partition/create-partition.js';
 import type { HostList, HostState } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
-import { findRegistry, readRegistry } from '../registry/registry.js';
+import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { findDefinition, storeS3Settings } from '../../pool/config/pool-definition.js';
 import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
@@ -27,20 +34,27 @@ import { takeLocalLock } from '../node/partition/local-lock.js';
 import { keyPairOf, serveAdmission } from './admission.js';
 import { ensureCertificate, revokeHosts } from './certificates.js';
 import { Connection } from './connection.js';
-import { releaseDeadMember } from './dead-member.js';
-import { checkMember, ensureEtcd, followMembers, hasEtcdData, reclaimSpace, stopEtcd } from './etcd-member.js';
-import { etcdSettings, knownHosts, portOf, readHost, rememberHosts, storePool, type Host } from './host.js';
+import { releaseDeadMember } from './etcd/dead-member.js';
+import { checkMember, followMembers, otherVoters, reclaimSpace } from './etcd/member.js';
+import { type PeerProxy, startPeerProxy } from './etcd/peer-proxy.js';
+import { ensureEtcd, hasEtcdData, stopEtcd } from './etcd/process.js';
+import { checkMayJoin } from './etcd/releases.js';
+import { etcdSettings, type Host, knownHosts, type Place, portOf, readHost, rememberHosts, urlOf } from './host.js';
+import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile } from './keys.js';
 import {
   HEALTHY_STORE_MS,
   HOST_LEASE_SECONDS,
   LOSS_CHECK_MS,
   MEMBER_CHECK_MS,
+  RELEASE_CHECK_MS,
   ROUND_MS,
   SPACE_CHECK_MS,
   STORE_ANSWER_MS,
+  UNLOCK_RETRY_MS,
   USAGE_REPORT_MS,
 } from './limits.js';
-import { admitToStore, askPool, startPool, stopPool } from './pools.js';
+import { applyMoves, followMoves, type Move, pendingMoves, writeMoves } from './moves.js';
+import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './pools.js';
 import { pidFile } from './processes.js';
 
 /** Stops the services in the order in which they need each other. */
@@ -61,12 +75,25 @@ function lastingLoss({ problems }: StatusReport): string | undefined {
   return problems.find(({ code }) => code === 'blobs-lost')?.message;
 }
 
+/** Opens a key slot with a key that this machine keeps. @throws OperatingError EACCES if it has none */
+type Unlock = (slots: ClusterSlots) => Promise<PoolKeys>;
+
 class Supervisor {
   /** A pool is started once, so that `ostraka stop` keeps its meaning. */
   readonly started = new Set<string>();
   readonly tasks: readonly Task[];
   admission: Server | undefined;
   lease: Lease | undefined;
+  /** Those of an encrypted cluster, once a command or a stored key has unlocked it. */
+  keys: PoolKeys | undefined;
+  proxy: PeerProxy | undefined;
+  #unlockFailure: { readonly error: OperatingError; readonly atMs: number } | undefined;
+  #cannotVote = false;
+  #freedVersion = 0;
+  /** The list has this host's present address. */
+  #isAnnounced = false;
+  /** Keeps two tasks from starting etcd at once. */
+  readonly #etcdStarts = new Mutex();
   /** The versions of the list that the revocations and the store's keys follow. */
   #revokedVersion: number | undefined;
   #admittedVersion = 0;
@@ -80,6 +107,8 @@ class Supervisor {
     private readonly host: Host,
     private readonly connection: Connection,
     private list: HostList | undefined,
+    private moves: readonly Move[],
+    private readonly unlock: Unlock,
     private readonly log: Log,
   ) {
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
@@ -89,10 +118,12 @@ class Supervisor {
       );
     this.tasks = [
       task('keeping the certificates', () => this.#keepCertificates()),
-      task('running etcd', () => this.#runEtcd()),
+      task('running etcd', () => this.#etcdStarts.enqueue(() => this.#runEtcd())),
       task('following the list of hosts', () => this.#followHosts()),
       task('checking the member of etcd', () => checkMember(connection), MEMBER_CHECK_MS),
       task('replacing a dead member of etcd', () => releaseDeadMember(connection, log), MEMBER_CHECK_MS),
+      task('checking the release of etcd', () => this.#checkRelease(), RELEASE_CHECK_MS),
+      task('freeing the shards of removed hosts', () => this.#freeRemoved(), LOSS_CHECK_MS),
       task('running the store', () => this.#runStore()),
       task('running the node', () => this.#runNode()),
       task("reclaiming etcd's space", () => reclaimSpace(connection, log), SPACE_CHECK_MS),
@@ -127,17 +158,88 @@ class Supervisor {
   /** Once the founder has seen a list, an empty directory means lost data, and not a new cluster. */
   async #runEtcd(): Promise<void> {
     if (await hasEtcdData(this.host)) {
-      await ensureEtcd(this.host, this.log, []);
+      const needsProxy = this.moves.some(({ id }) => id !== this.host.id);
+      if (needsProxy && this.proxy === undefined) {
+        // A member that has outlived the last supervisor still uses the proxy of that one.
+        await stopEtcd(this.host);
+        this.proxy = await startPeerProxy((url) => this.#placeOfPeer(url));
+      }
+      await ensureEtcd(this.host, this.log, [], this.proxy?.url);
     } else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) {
       await ensureEtcd(this.host, this.log);
     }
   }
 
   async #followHosts(): Promise<void> {
-    const hosts = await this.connection.hosts();
+    const { hosts, left } = await followMoves(this.connection, this.moves);
+    this.#isAnnounced = true;
     this.list = hosts.list;
     await rememberHosts(this.host, hosts.list);
-    if (this.state !== 'removed') await followMembers(this.connection, hosts, this.log);
+    if (this.state === 'removed') return;
+    await followMembers(this.connection, hosts, this.log);
+    if (left.length === this.moves.length) return;
+    if (left.length === 0 && this.proxy !== undefined) {
+      await this.connection.exclusively(() => this.#endProxy()).catch(ignoreCodes('EBUSY'));
+      return;
+    }
+    await writeMoves(this.host, left);
+    this.moves = left;
+  }
+
+  #placeOfPeer(url: string): Place | undefined {
+    const isAt = (place: Place): boolean => urlOf(place, 'etcdPeers') === url;
+    const move = this.moves.find(({ from, to }) => isAt(from) || isAt(to));
+    return move?.to ?? this.list?.hosts.find(isAt);
+  }
+
+  /** Restarts the member while all others answer. The caller holds the lock. */
+  async #endProxy(): Promise<void> {
+    const { host, connection } = this;
+    const { away } = await otherVoters(connection.etcd);
+    if (away.length > 0) return;
+    await this.#etcdStarts.enqueue(async () => {
+      await stopEtcd(host);
+      await writeMoves(host, []);
+      this.moves = [];
+      this.proxy?.close();
+      this.proxy = undefined;
+    });
+  }
+
+  async #checkRelease(): Promise<void> {
+    const failure = await checkMayJoin(this.connection.kv).catch(asOperatingError);
+    // Another task reports that etcd does not answer.
+    if (failure?.code === 'ENOTCONN') return;
+    this.#cannotVote = failure !== undefined;
+    if (failure !== undefined) throw failure;
+  }
+
+  async #freeRemoved(): Promise<void> {
+    const { host, list } = this;
+    if (list?.version !== this.#admittedVersion || list.version === this.#freedVersion) return;
+    await freeRemovedShards(host, list, () => this.tasks.some(({ stopped }) => stopped));
+    this.#freedVersion = list.version;
+  }
+
+  /** Trying a passphrase is costly, so a failure is not repeated in every round. */
+  async #unlocked(): Promise<PoolKeys> {
+    await deleteFirstSlots(this.connection.kv);
+    if (this.keys !== undefined) return this.keys;
+    const atMs = systemClock.monotonicMs();
+    const last = this.#unlockFailure;
+    if (last !== undefined && atMs - last.atMs < UNLOCK_RETRY_MS) throw last.error;
+    const slots = (await findSlots(this.connection)) ?? refuse('ENOENT', 'etcd has no key slots');
+    try {
+      return await this.unlock(slots);
+    } catch (thrown) {
+      const { code, message } = asOperatingError(thrown);
+      const error = new OperatingError(
+        code,
+        `${message}. Unlock the host with "ostraka cluster start ${this.host.cluster}"`,
+      );
+      this.#unlockFailure = { error, atMs };
+      throw error;
+    }
   }
 
   async #runStore(): Promise<void> {
@@ -153,29 +255,36 @@ class Supervisor {
   async #runNode(): Promise<void> {
     const { host, connection } = this;
     const { folders, cluster, name } = host;
-    if (this.started.has(cluster) || this.state === undefined) return;
+    if (this.started.has(cluster) || this.state === undefined || !this.#isAnnounced) return;
     const registry = await findRegistry(connection.kv);
     if (registry === undefined) return;
 
     const definition = await findDefinition(folders, cluster);
-    const hasJoined = definition?.s3 !== undefined && registry.nodes.get(name)?.id === definition.cluster?.node.id;
-    if (!hasJoined) {
-      if (this.state !== 'active') return;
-      const port = portOf(host, 'node');
-      const etcd = etcdSettings(host);
+    const node = registry.nodes.get(name);
+    const own = definition?.cluster?.node;
+    const hasJoined = definition?.s3 !== undefined && node?.id === own?.id;
+    if (!hasJoined && this.state !== 'active') return;
+    const port = portOf(host, 'node');
+    const listen = { host: host.bind, port };
+    const hasAddress = node?.host === host.host && node.port === port && isDeepStrictEqual(own?.listen, listen);
+    if (!hasJoined || !hasAddress) {
+      const zone = this.list?.hosts.find(({ id }) => id === host.id)?.zone;
       await joinCluster(folders, connection.kv, {
         cluster,
-        etcd,
+        etcd: etcdSettings(host),
         name,
-        listen: { host: host.bind, port },
+        listen,
+        zone,
         host: host.host,
         port,
       });
-      const { s3 } = await readHost(folders, cluster);
-      await storeS3Settings(folders, cluster, definition?.s3 ?? { ...s3, region: DEFAULT_REGION, signatureV2: false });
+      const { s3, keyFile } = await readHost(folders, cluster);
+      if (definition?.s3 === undefined) {
+        if (keyFile !== undefined) await rememberKeyFile(host, keyFile);
+        await storeS3Settings(folders, cluster, { ...s3, region: DEFAULT_REGION, signatureV2: false });
+      }
     }
-
-    await startPool(host, cluster);
+    await startPool(host, cluster, registry.config.encrypted ? () => this.#unlocked() : undefined);
     this.started.add(cluster);
   }
 
@@ -185,8 +294,9 @@ class Supervisor {
     const loss = this.#loss;
     if (loss === undefined) return this.#scrubbed.clear();
     const { config } = await readRegistry(connection.kv);
-    for (const pool of partitionNames(config)) {
-      if (this.#scrubbed.get(pool) === loss) continue;
+    const scrub = async (partition: number): Promise<void> => {
+      const pool = partitionName(host.cluster, partition);
+      if (this.#scrubbed.get(pool) === loss) return;
       await askPool(host, pool, async (client) => {
         // A run in progress may have passed those shards.
         const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
@@ -195,7 +305,8 @@ class Supervisor {
         this.#scrubbed.set(pool, loss);
         this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
       });
-    }
+    };
+    completeAnswers(await fanOut({ partitions: () => partitionsOf(config), order: 'together' }, scrub));
   }
 
   /** A healthy store is not asked in every round, because its status is most of the work of an idle host. */
@@ -221,18 +332,19 @@ class Supervisor {
     }));
 
     const problems = status?.problems.map(({ message }) => message) ?? ['its store does not answer'];
+    problems.push(...dataDisks.flatMap(smartWarnings));
     // The last task is the reporting itself, whose failure is over if this report arrives.
     for (const { spec, failure } of this.tasks.slice(0, -1)) {
       if (failure) problems.push(`${spec.what} failed: ${failure.message}.`);
     }
 
     const obeys = Math.min(this.#revokedVersion ?? 0, this.#admittedVersion);
-    return { obeys, health: status?.health ?? 'unknown', disks, problems };
+    return { obeys, cannotVote: this.#cannotVote, health: status?.health ?? 'unknown', disks, problems };
   }
 
   async #report(): Promise<void> {
     const { host, connection } = this;
-    if (this.state === undefined) return;
+    if (this.state === undefined || !this.#isAnnounced) return;
     const renewed = await this.lease?.renew();
     if (renewed !== true) {
       this.lease = await connection.kv.grantLease(HOST_LEASE_SECONDS);
@@ -258,19 +370,26 @@ class Supervisor {
  * Runs until SIGTERM, or until the host is removed, and then stops its services. SIGUSR2 starts the pools that do not
  * run.
  */
-export async function superviseHost(host: Host, log: Log, ready: () => Promise<void> | undefined): Promise<void> {
+export async function superviseHost(
+  stored: Host,
+  log: Log,
+  unlock: Unlock,
+  ready: () => Promise<void> | undefined,
+): Promise<void> {
   let stopping = false;
   let startsPools = false;
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, () => (stopping = true));
   process.on('SIGUSR2', () => (startsPools = true));
 
-  const lock = await takeLocalLock(host.folders, `${host.cluster}.host`, 'node');
-  await ensureFolder(host.folders.run, true);
-  await writeFile(pidFile(host, 'host'), `${process.pid}\n`);
+  const lock = await takeLocalLock(stored.folders, `${stored.cluster}.host`, 'node');
+  await ensureFolder(stored.folders.run, true);
+  const moves = await pendingMoves(stored);
+  const host = await applyMoves(stored, moves);
   await ensureCertificate(host, systemClock.now().seconds * 1000);
-
   const connection = await Connection.open(host);
-  const supervisor = new Supervisor(host, connection, await knownHosts(host), log);
+  const supervisor = new Supervisor(host, connection, await knownHosts(host), moves, unlock, log);
+  const keyServer = await receiveKeys(host, (keys) => (supervisor.keys = keys));
+  await writeFile(pidFile(host, 'host'), `${process.pid}\n`);
   if (supervisor.state !== 'removed') {
     for (const task of supervisor.tasks) task.start(0);
   }
@@ -291,5 +410,7 @@ export async function superviseHost(host: Host, log: Log, ready: () => Promise<v
   await stopServices(host).catch((thrown: unknown) =>
     log('error', `the host did not stop cleanly: ${asOperatingError(thrown).message}`),
   );
+  supervisor.proxy?.close();
+  await keyServer.close();
   await lock.close();
 }

@@ -4,6 +4,7 @@
  * design.
  */
 import { rm } from 'node:fs/promises';
+import { withoutReach } from '../../admin/api/reach.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
 import type { Origin, Service, StopProgress } from '../../admin/api/host.js';
@@ -19,7 +20,7 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { packageVersion } from '../../base/package-root.js';
 import { Task } from '../../base/tasks/task.js';
 import type { KeyValueStore } from '../api/key-value.js';
@@ -29,7 +30,7 @@ import { watchBuckets } from '../partitions/bucket-map.js';
 import { listenForPeers } from '../peers/peer-listener.js';
 import { Peers } from '../peers/peers.js';
 import { watchForDeadLeaders } from '../registry/dead-leaders.js';
-import { rememberFeatures, NODE_FEATURES } from '../registry/node-features.js';
+import { NODE_FEATURES, nodesWithout, rememberFeatures } from '../registry/node-features.js';
 import type { AliveRecord } from '../registry/records.js';
 import { partitionsOf } from '../registry/registry.js';
 import { ReplicaPlacer } from '../registry/replica-placer.js';
@@ -62,8 +63,9 @@ import { RouterService } from './router-service.js';
 import { Standby } from './standby.js';
 import { changeStores, type AskLeader } from './store-requests.js';
 import { SystemDisk } from './system-disk.js';
+import { clusterStatus } from './whole/cluster-status.js';
 import { RECORDS_SERVICE } from './whole/node-records.js';
-import { WholeClusterService } from './whole/whole-cluster.js';
+import { STORE_SERVICE, storeSocket, WholeClusterService } from './whole/whole-cluster.js';
 
 /** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
 const MEMBER_CHECK_MS = 500;
@@ -179,6 +181,7 @@ export class ClusterNode {
 
     const { name: self, listen } = cluster.node;
     const socketOf = (partition: number, service: string): string | undefined => {
+      if (service === STORE_SERVICE) return storeSocket(folders, cluster);
       const isOffered = service === RECORDS_SERVICE || this.#roles[partition]?.serves === true;
       if (!isOffered) return undefined;
       return serviceSocket(partitionFolders(folders), this.#poolOf(partition), service);
@@ -213,7 +216,15 @@ export class ClusterNode {
     if (router.failure !== undefined && this.#options.attended) throw router.failure;
 
     const routes = (): boolean => !this.#stopping && router.failure === undefined;
-    const web = new NodeConsole({ ...this.#options, self, view, peers, buckets, routes });
+    const web = new NodeConsole({
+      ...this.#options,
+      self,
+      view,
+      peers,
+      buckets,
+      routes,
+      status: () => clusterStatus(kv, view, peers),
+    });
     this.#closers.push(() => web.stop());
     await web.start();
     const relay = new ControlRelay(async (partition, connection) =>
@@ -408,6 +419,7 @@ export class ClusterNode {
     if (this.#stopping && operation.whileStopping !== true) {
       throw new OperatingError('ECONNRESET', 'the node is shutting down');
     }
+    if (request.all_partitions !== undefined || request.on_host !== undefined) return this.#reach(asked, call);
     if (operation.on === 'service') {
       const run = (): unknown => operation.run(this.#service(asked), request, call);
       const isAuditedHere = isChange(call) && operation.audit?.byLeader !== true;
@@ -420,6 +432,27 @@ export class ClusterNode {
     }
     const owner = await partitionOf(call, buckets);
     return ask(owner ?? asked, (leader) => leader.forward(request));
+  }
+
+  /** Answers a request for all partitions, or for the store of a host. */
+  #reach(asked: number, call: Call): Promise<unknown> {
+    const { view, whole } = must(this.#components, 'the node is running');
+    const { all_partitions: isForAll, on_host: host } = call.request;
+    const plain = { ...call, request: withoutReach(call.request) };
+    if (isForAll !== true) return typeof host === 'string' ? whole.askStore(host, plain) : this.#handle(asked, plain);
+    // Each of these means one place. The same inode number is another file in each partition.
+    const single = ['on_host', 'bucket', 'ino', 'file', 'files', 'points'].find(
+      (field) => call.request[field] !== undefined,
+    );
+    if (single !== undefined) refuse('EINVAL', `the request has both "all_partitions" and "${single}"`);
+    return whole.tasks.begin(plain, (ended) => ({
+      count: () => view.partitions,
+      hasOlderNodes: nodesWithout(view.registry, 'fan-out').length > 0,
+      ask: (partition, request) => {
+        const operation = must(operations.get(request.verb), 'the request has an operation');
+        return this.#handle(partition, { operation, request, connection: ended, caller: call.caller });
+      },
+    }));
   }
 
   /**

@@ -1,7 +1,6 @@
 /** What the commands `ostraka cluster init`, `join` and `leave` do. None of it needs a running node. */
 import { rm } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
-import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
 import { newUuid } from '../../base/data/ids.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
@@ -18,7 +17,7 @@ import { checkPoolName, definedPools, definitionPath, findDefinition } from '../
 import { NODE_FEATURES } from '../registry/node-features.js';
 import { tryStores } from '../../pool/members/store-disks.js';
 import { checkEtcdVersion, tryEtcd } from './growth/etcd-trial.js';
-import { abandonPartition, createPartition } from './partition/create-partition.js';
+import { abandonPartition, type ClusterEncryption, createPartition } from './partition/create-partition.js';
 import { takeLocalLock } from './partition/local-lock.js';
 import { readPartition } from './partition/read-partition.js';
 import { checkSamePool, updateDefinition } from './definitions.js';
@@ -27,7 +26,7 @@ type PartitionOptions = Parameters<typeof createPartition>[0];
 
 export interface NewCluster extends Pick<PartitionOptions, 'name' | 'partitions' | 'leaseSeconds' | 'code' | 'disks'> {
   /** Present for an encrypted cluster. It is called once etcd has answered, because it may ask for a passphrase. */
-  readonly secrets: (() => Promise<NonNullable<PartitionOptions['secrets']>>) | undefined;
+  readonly encryption?: (() => Promise<ClusterEncryption>) | undefined;
   readonly progress: (partition: number) => void;
 }
 
@@ -42,12 +41,10 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
   if ((await findRegistry(kv)) !== undefined) throw clusterExists(name);
 
   const warnings = await tryEtcd(kv);
-  const secrets = await wanted.secrets?.();
+  const encryption = await wanted.encryption?.();
   const storeWarnings = await tryStores(disks.map(({ address }) => address));
   warnings.push(...storeWarnings);
 
-  const encryption =
-    secrets === undefined ? undefined : { secrets, clusterKeys: new PoolKeys(systemRandom.bytes(KEY_BYTES)) };
   const created: number[] = [];
   try {
     for (const partition of partitionsOf(wanted)) {

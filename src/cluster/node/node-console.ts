@@ -4,6 +4,7 @@
  * enabled.
  */
 import type { LoginReport } from '../../admin/api/host.js';
+import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { NO_LEADER_MS } from '../peers/limits.js';
 import type { Peers } from '../peers/peers.js';
@@ -18,6 +19,7 @@ export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOpt
   readonly self: string;
   readonly view: WatchedCluster;
   readonly peers: Peers;
+  readonly status: () => Promise<ClusterStatus>;
   /** Returns false if the node is stopping, or its S3 router has failed. */
   readonly routes: () => boolean;
 }
@@ -53,14 +55,14 @@ export class NodeConsole extends ConsoleRunner<S3Server> {
   }
 
   async #listen(settings: ConsoleSettings): Promise<S3Server> {
-    const { peers, buckets, log, definition, self, view } = this.#options;
+    const { peers, buckets, log, definition, self, view, status } = this.#options;
     const [{ HTTP_LIMITS }, { screenRequest }, { NodeMetrics }] = await Promise.all([
       import('../../frontend/console/api/limits.js'),
       import('../../frontend/console/screen.js'),
       import('./node-metrics.js'),
     ]);
 
-    const metrics = new NodeMetrics({ name: definition.name, self, view, peers });
+    const metrics = new NodeMetrics({ name: definition.name, self, view, peers, status });
     const backend = {
       metrics: () => metrics.render(),
       isServing: () => Promise.resolve(this.#isServing()),

@@ -1,4 +1,7 @@
 /** Renders the metrics of a node: its view of the cluster, and the metrics of the partitions that it leads. */
+import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js';
+import { SharedStatus } from '../../admin/monitoring/health/shared-status.js';
+import { addClusterMetrics } from '../../admin/monitoring/metrics/cluster-metrics.js';
 import { ControlClient } from '../../admin/socket/control-client.js';
 import { orElse } from '../../base/errors.js';
 import type { Peers } from '../peers/peers.js';
@@ -12,6 +15,7 @@ export interface NodeMetricsSources {
   readonly self: string;
   readonly view: WatchedCluster;
   readonly peers: Peers;
+  readonly status: () => Promise<ClusterStatus>;
 }
 
 type Rendered = Awaited<ReturnType<Scrape['render']>>;
@@ -29,9 +33,12 @@ function joinScrapes(texts: readonly string[]): string {
 }
 
 export class NodeMetrics {
+  readonly #status: SharedStatus<ClusterStatus>;
   #rendering: Promise<Rendered> | undefined;
 
-  constructor(private readonly sources: NodeMetricsSources) {}
+  constructor(private readonly sources: NodeMetricsSources) {
+    this.#status = new SharedStatus(sources.status, sources.peers.clock);
+  }
 
   /** Scrapes at the same time share one result. */
   render(): Promise<Rendered> {
@@ -61,10 +68,13 @@ export class NodeMetrics {
       scrape.gauge('cluster_partition_leader', 'Whether this node leads a partition.', perPartition(leads));
     }
 
-    const own = await scrape.render();
+    const refreshing = this.#status.next(STATUS_WAIT_MS);
     const led = await Promise.all(
       partitions.filter(leads).map((partition) => this.#ofPartition(partition).catch(orElse(''))),
     );
+    const isFresh = (await refreshing) !== undefined;
+    addClusterMetrics(scrape, this.#status.last?.status, isFresh);
+    const own = await scrape.render();
     return { ...own, text: joinScrapes([own.text, ...led]) };
   }
 

@@ -3,10 +3,11 @@
  * addresses in a request differ between them. The named partition comes last, and one that needs no change is skipped,
  * so a command that failed can be repeated.
  */
-import type { AnyRequest } from '../../admin/api/operation.js';
+import { completeAnswers, fanOut } from '../../admin/api/fan-out.js';
+import { always, type AnyRequest } from '../../admin/api/operation.js';
 import type { DiskAnswer } from '../../admin/disks/operations.js';
 import type { ControlClient } from '../../admin/socket/control-client.js';
-import { OperatingError } from '../../base/errors.js';
+import { OperatingError, refuse } from '../../base/errors.js';
 import { siblingAddress } from '../../pool/config/partition-name.js';
 import { checkNodesKnow } from '../registry/node-features.js';
 import { partitionsOf } from '../registry/registry.js';
@@ -63,32 +64,30 @@ export async function changeStores(
       return leader.forward(forwarded);
     });
 
-  const answers: unknown[] = [];
-  const applyIfNeeded = async (partition: number): Promise<void> => {
+  const applyIfNeeded = async (partition: number): Promise<unknown> => {
+    if (partition === 0) await refuseGrowth(view, partitions);
+    if (partition === named) return apply(named, old);
     const stores = await storesOf(ask, partition);
     const at = (address: string): DiskReport[] => stores.filter(({ path }) => storesOverlap(path, address));
     // A store that was replaced in place shares its address with its successor, which has a higher number.
     const [disk] = old === undefined ? [] : at(siblingAddress(old.path, partition));
     const isAdded = added !== undefined && at(added).some((each) => each !== disk);
     const isRemoved = old !== undefined && disk === undefined;
-    if (!isAdded && !isRemoved) answers.push(await apply(partition, disk));
+    return isAdded || isRemoved ? {} : apply(partition, disk);
   };
+  const last = [...new Set([0, named])];
+  const order = [...partitionsOf({ partitions }).filter((each) => !last.includes(each)), ...last];
+  const coverage = await fanOut({ partitions: () => order, order: 'in-turn', stopsAt: always }, applyIfNeeded);
+  const answers = completeAnswers(coverage, 'Repeat it for the others.') as Partial<DiskAnswer>[];
+  const answer = answers.at(-1);
+  if (answer?.gone === undefined) return answer;
+  return { ...answer, gone: answers.every(({ gone }) => gone !== false) };
+}
 
-  for (const partition of partitionsOf({ partitions }).slice(1)) {
-    if (partition !== named) await applyIfNeeded(partition);
-  }
-
-  // A new partition gets the stores of partition 0, and would miss this change.
+/** A new partition gets the stores of partition 0, and would miss the change. @throws OperatingError EBUSY */
+async function refuseGrowth(view: WatchedCluster, partitions: number): Promise<void> {
   await view.refresh();
   if (view.partitions > partitions || view.isTaken(partitions)) {
-    throw new OperatingError('EBUSY', 'a partition is being added', {
-      hint: 'Run the command again when that has finished.',
-    });
+    refuse('EBUSY', 'a partition is being added', 'Run the command again when that has finished.');
   }
-
-  if (named !== 0) await applyIfNeeded(0);
-  const answer = (await apply(named, old)) as Partial<DiskAnswer>;
-  if (answer.gone === undefined) return answer;
-  const isGoneElsewhere = (answers as DiskAnswer[]).every(({ gone }) => gone);
-  return { ...answer, gone: answer.gone && isGoneElsewhere };
 }

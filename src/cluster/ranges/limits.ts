@@ -16,11 +16,6 @@ export const FOLLOW_MS = 1000;
 export const BACKOFF = { firstMs: 5, maxMs: 200 };
 export const KEY_WAIT_MS = 30_000;
 /**
- * The scheduled snapshots of two partitions are up to 15 s apart. The source keeps the moved keys for this long after
- * the target's.
- */
-export const SNAPSHOT_GAP_MS = 20_000;
-/**
  * The longest that uploads which began before a move delay its end. Those that outlast it fail, and their clients
  * repeat them.
  */

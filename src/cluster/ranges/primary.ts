@@ -2,6 +2,7 @@
  * What the primary partition of a bucket does: it changes the settings, and starts and runs moves. A move is a field of
  * the bucket's entry, and each step follows from that entry, so the next leader continues it.
  */
+import { SNAPSHOT_GAP_MS } from '../../admin/limits.js';
 import { must } from '../../base/assert.js';
 import {
   ALL_KEYS,
@@ -22,7 +23,7 @@ import { checkBackups } from './backup-check.js';
 import { BucketLocks } from './bucket-locks.js';
 import { nextToMove } from './handover.js';
 import type { Entry } from './layouts.js';
-import { RANGES_MAX, SNAPSHOT_GAP_MS } from './limits.js';
+import { RANGES_MAX } from './limits.js';
 import { checkDecided } from './member.js';
 import { localBucket, waitFor, type RangeContext } from './protocol.js';
 

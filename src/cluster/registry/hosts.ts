@@ -3,15 +3,13 @@
  * describes their use.
  */
 import * as v from 'valibot';
-import type { Clock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
 import { integer, uuid } from '../../base/data/schemas.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import { hostDiskSchema, type HostReport } from '../../admin/monitoring/api/cluster-report.js';
+import { formatListen } from '../../pool/config/s3-settings.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_KEY } from '../api/keys.js';
-import { HOSTS_REREAD_MS } from '../limits.js';
-import { decodeRecord } from './records.js';
+import { decodeRecord, LEASE_SECONDS } from './records.js';
 
 /** A host that rewrites the list keeps the fields that it does not know. */
 export const hostEntries = {
@@ -23,6 +21,8 @@ export const hostEntries = {
   port: integer(1, 65_535),
   /** The secret of its key for the stores. */
   secret: v.string(),
+  /** A host without a zone is a zone of its own. */
+  zone: v.optional(v.string()),
 };
 
 const hostSchema = v.looseObject({
@@ -38,10 +38,20 @@ const hostSchema = v.looseObject({
 });
 
 /** The cluster is formed when this many hosts have joined. The lease is in seconds. */
-export const planSchema = v.object({ hosts: integer(1), code: v.string(), partitions: integer(1), lease: integer(1) });
+export const planSchema = v.object({
+  hosts: integer(1),
+  code: v.string(),
+  partitions: integer(1),
+  lease: v.optional(integer(1), LEASE_SECONDS.usual),
+});
 
 /** Every change raises the version. A removed host stays in the list, because its certificates stay revoked. */
-export const hostListSchema = v.looseObject({ version: integer(1), plan: planSchema, hosts: v.array(hostSchema) });
+export const hostListSchema = v.looseObject({
+  version: integer(1),
+  plan: planSchema,
+  hosts: v.array(hostSchema),
+  encrypted: v.optional(v.boolean()),
+});
 
 /** The host's lease holds the key. */
 const hostStateSchema = v.object({
@@ -50,6 +60,8 @@ const hostStateSchema = v.object({
   health: v.string(),
   disks: v.array(hostDiskSchema),
   problems: v.array(v.string()),
+  /** Its release of etcd cannot join the present members. */
+  cannotVote: v.optional(v.boolean()),
 });
 
 export type HostRecord = v.InferOutput<typeof hostSchema>;
@@ -80,11 +92,14 @@ export async function findHosts(kv: KeyValueStore): Promise<Hosts | undefined> {
 export const presentHosts = ({ hosts }: HostList): HostRecord[] => hosts.filter(({ state }) => state !== 'removed');
 export const activeHosts = ({ hosts }: HostList): HostRecord[] => hosts.filter(({ state }) => state === 'active');
 
+/** A host's member of etcd serves its clients on the fourth of its ports. */
+export const ETCD_PORT_OFFSET = 3;
+
 const JOINING = 'It has not finished joining. If "ostraka cluster join" has ended, repeat it.';
-const LEAVING = 'It is being retired or replaced. If that command has ended, repeat it.';
+const LEAVING = 'It is being retired or replaced. If that command has ended, repeat it, or cancel the retirement.';
 
 export function hostReports({ list, states }: Hosts): HostReport[] {
-  return presentHosts(list).map(({ id, name, host, state, code, disks, joining }) => {
+  return presentHosts(list).map(({ id, name, host, port, zone, state, code, disks, joining }) => {
     const own = states.get(id);
     const unknown = disks.map((path) => ({ path, state: 'unknown', size_bytes: null, used_bytes: null }));
     let transitions: string[] = [];
@@ -93,6 +108,8 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
     return {
       name,
       address: host,
+      zone,
+      etcd: `https://${formatListen({ host, port: port + ETCD_PORT_OFFSET })}`,
       online: own !== undefined,
       leaving: state === 'leaving',
       code,
@@ -103,26 +120,9 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
   });
 }
 
-export interface HostProblem {
-  readonly host: string;
-  readonly message: string;
-  readonly isFailing: boolean;
-}
-
-/** Returns what the running hosts say is wrong with their stores and their members of etcd. */
-export function hostProblems({ list, states }: Hosts): HostProblem[] {
-  return activeHosts(list).flatMap(({ id, name: host }) => {
-    const { problems = [], health } = states.get(id) ?? {};
-    return problems.length === 0 ? [] : { host, message: problems.join(' '), isFailing: health === 'failing' };
-  });
-}
-
-/** Returns a function that tells the problems of the hosts, as they were a few seconds ago. @throws OperatingError */
-export async function followHostProblems(kv: KeyValueStore, clock: Clock): Promise<() => readonly HostProblem[]> {
-  let hosts = await findHosts(kv);
-  // A cluster has its hosts before it has partitions.
-  if (hosts !== undefined) {
-    repeatEvery(clock, HOSTS_REREAD_MS, async () => void (hosts = (await findHosts(kv).catch(ignoreFailure)) ?? hosts));
-  }
-  return () => (hosts === undefined ? [] : hostProblems(hosts));
+export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: string): HostRecord {
+  const hint = `"ostraka cluster status ${cluster}" lists the hosts.`;
+  return (
+    hosts.findLast((each) => each.name === name) ?? refuse('ENOENT', `cluster "${cluster}" has no host "${name}"`, hint)
+  );
 }

@@ -12,7 +12,13 @@ import { decodeRecord, encodeRecord, nodeSchema } from './records.js';
 import type { Registry } from './registry.js';
 
 /** What a node announces: the format features, and the shared settings that an earlier release would overlook. */
-export const NODE_FEATURES = [...OPTIONAL_FEATURES, 'minio-compat', 'whole-cluster'] as const;
+export const NODE_FEATURES = [
+  ...OPTIONAL_FEATURES,
+  'minio-compat',
+  'whole-cluster',
+  'host-addresses',
+  'fan-out',
+] as const;
 type NodeFeature = (typeof NODE_FEATURES)[number];
 
 /** Release 0.2.0 has these features, but does not announce them. */

@@ -9,7 +9,7 @@ import type {
 import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
 import { logEtcdOf } from '../api/log-etcds.js';
 import { partitionName } from '../../pool/config/partition-name.js';
-import { findHosts, hostReports } from './hosts.js';
+import { findHosts, type HostRecord, hostReports, presentHosts } from './hosts.js';
 import { partitionsOf, readRegistry, type Registry } from './registry.js';
 import { hasReplica, holdersOf, isUpToDate } from './replica-plan.js';
 import { rollbackProblem } from './rollback.js';
@@ -83,15 +83,8 @@ function alarmProblem(alarm: string, label: string | undefined): string {
     : `${etcd} has raised the alarm ${alarm}. See "etcdctl alarm list".`;
 }
 
-function problemsOf({ rollback, alive, logEtcds = [] }: Registry, etcd: readonly EtcdReport[]): string[] {
+export function etcdProblems({ rollback, logEtcds = [] }: Registry, etcd: readonly EtcdReport[]): string[] {
   const alarms = new Set(etcd.flatMap((member) => member.alarms.map((alarm) => alarmProblem(alarm, member.label))));
-  for (const [name, { full }] of alive) {
-    if (full === true) {
-      alarms.add(
-        `The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`,
-      );
-    }
-  }
   const away = logEtcds
     .filter(({ name }) => !etcd.some(({ label, online }) => label === name && online))
     .map(
@@ -101,24 +94,38 @@ function problemsOf({ rollback, alive, logEtcds = [] }: Registry, etcd: readonly
   return [...(rollback === undefined ? [] : [rollbackProblem(rollback)]), ...alarms, ...away];
 }
 
+export interface Machines extends Pick<ClusterReport, 'etcd' | 'hosts'> {
+  readonly records: readonly HostRecord[];
+}
+
+/** Asks the members of etcd, and reads what the hosts say of themselves. @throws OperatingError */
+export async function readMachines(kv: KeyValueStore): Promise<Machines> {
+  const [found, ...members] = await Promise.all([findHosts(kv), readEtcdReports(kv), readFurtherReports(kv)]);
+  const etcd = members.flat();
+  if (found === undefined) return { etcd, records: [] };
+  const hosts = hostReports(found).map((host) => ({ ...host, etcd: etcd.find(({ url }) => url === host.etcd)?.url }));
+  return { etcd, hosts, records: presentHosts(found.list) };
+}
+
+function fullNodes({ alive }: Registry): string[] {
+  const full = [...alive].filter(([, record]) => record.full === true);
+  return full.map(
+    ([name]) => `The system disk of node "${name}" is full or read-only, so the node cannot keep its replicas current.`,
+  );
+}
+
 /** @throws OperatingError as `readRegistry` */
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
-  const [registry, hosts, ...members] = await Promise.all([
-    readRegistry(kv),
-    findHosts(kv),
-    readEtcdReports(kv),
-    readFurtherReports(kv),
-  ]);
-  const etcd = members.flat();
+  const [registry, { etcd, hosts }] = await Promise.all([readRegistry(kv), readMachines(kv)]);
   const { name, encrypted, leaseSeconds } = registry.config;
   return {
     name,
     encrypted,
     lease_seconds: leaseSeconds,
     halted: registry.rollback !== undefined,
-    problems: problemsOf(registry, etcd),
+    problems: [...etcdProblems(registry, etcd), ...fullNodes(registry)],
     etcd,
-    ...(hosts && { hosts: hostReports(hosts) }),
+    ...(hosts && { hosts }),
     nodes: nodeReports(registry),
     partitions: partitionReports(registry),
   };

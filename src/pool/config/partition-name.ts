@@ -12,3 +12,16 @@ export function partitionNames({ name, partitions }: { readonly name: string; re
 export function siblingAddress(other: string, partition: number): string {
   return other.replace(/partition-\d+(?=\?|$)/, `partition-${partition}`);
 }
+
+export function clusterOfPartition(pool: string, partition: number): string {
+  return partition === 0 ? pool : pool.slice(0, -`.${partition}`.length);
+}
+
+/** Returns the number at the end of a name, which is that of a partition if the pool is one. */
+export function partitionSuffix(pool: string): number | undefined {
+  const digits = /\.(\d+)$/.exec(pool)?.[1];
+  return digits === undefined ? undefined : Number(digits);
+}
+
+/** Returns the name of the pool that is the store of a cluster's host. */
+export const storePool = (cluster: string): string => `${cluster}-store`;

@@ -95,10 +95,10 @@ export function isDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSe
   );
 }
 
-/**
- * Returns the scheduled snapshot of that hour. Every period begins with an hour, so the schedules of all partitions
- * agree on it.
- */
+/** Every period begins with an hour, so the schedules of all partitions agree on this without asking each other. */
+export const scheduledIdentity = (seconds: number): string => `schedule-${periodNumbers.hourly(seconds)}`;
+
+/** Returns the scheduled snapshot of that hour. */
 export function scheduledAt<T extends Scheduled>(snapshots: readonly T[], seconds: number): T | undefined {
   const distance = ({ created }: T): number => Math.abs(created.seconds - seconds);
   const isNear = (each: T): boolean => periodNumbers.hourly(each.created.seconds) === periodNumbers.hourly(seconds);

@@ -1,4 +1,5 @@
 /** Stores a pool's snapshot schedule, and takes and deletes snapshots by it. snapshot-schedule.ts has the rules. */
+import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { ignoreFailure, isErrno } from '../../base/errors.js';
@@ -16,6 +17,7 @@ import {
   NO_SCHEDULE,
   parseSchedule,
   PERIODS,
+  scheduledIdentity,
   timeName,
 } from './snapshot-schedule.js';
 import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
@@ -36,6 +38,8 @@ export interface SnapshotSchedulerOptions {
   readonly bases?: () => Promise<ReadonlySet<number>>;
   /** Returns the schedule that a pool adopts if it has never had one. @throws OperatingError */
   readonly inherited?: (() => Schedule | undefined) | undefined;
+  /** In a partition, it takes the place of `store.create`. */
+  readonly createPart?: ((name: string, identity: string) => Promise<unknown>) | undefined;
   readonly tasks: Supervisor;
   readonly gate: Gate;
   readonly clock: Pick<Clock, 'now'>;
@@ -104,7 +108,9 @@ export class SnapshotScheduler {
     const { seconds } = clock.now();
     if (this.task.stopped || !isDue(schedule, store.all(), seconds)) return;
     const name = timeName(seconds, (each) => store.get(each) !== undefined);
-    await store.create(name, true);
+    const { createPart } = this.#options;
+    if (createPart === undefined) await store.create(name, true);
+    else await createPart(name, scheduledIdentity(seconds));
     log('info', 'the schedule took a snapshot', { name });
   }
 

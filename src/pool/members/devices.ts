@@ -5,6 +5,7 @@
 import { access, readdir, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ignoreFailure, orElse } from '../../base/errors.js';
+import { hostOfPrefix } from '../../base/net/host-access.js';
 import { type MountEntry, mountOf, sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 
@@ -26,8 +27,10 @@ async function disksByDevice<T extends PlacedDisk>(disks: readonly T[], sysfs: s
   const groups = new Map<string, T[]>();
   // Amazon S3 spreads a bucket over several sites by itself.
   for (const disk of disks.filter(isStore)) {
-    const { endpoint } = parseStoreAddress(disk.directory);
-    if (endpoint !== undefined) groups.set(endpoint, [...(groups.get(endpoint) ?? []), disk]);
+    const { endpoint, cluster, prefix } = parseStoreAddress(disk.directory);
+    // The endpoint with which a host has joined may belong to another one by now.
+    const server = cluster === undefined ? endpoint : hostOfPrefix(prefix);
+    if (server !== undefined) groups.set(server, [...(groups.get(server) ?? []), disk]);
   }
   for (const fileSystem of new Set(disks.flatMap((disk) => (isStore(disk) ? [] : (disk.fileSystem ?? []))))) {
     const sharers = disks.filter((disk) => disk.fileSystem === fileSystem);

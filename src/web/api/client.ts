@@ -34,6 +34,7 @@ const TOKEN_ITEM = 'ostraka-token';
 const FLOW_ITEM = 'ostraka-flow';
 const LEFT_ITEM = 'ostraka-left';
 let ticket = '';
+let isCluster = false;
 
 /**
  * The partition of a cluster that the operator has chosen. Another choice loads the page again, so no task can change
@@ -190,6 +191,7 @@ export async function currentSession(): Promise<Session> {
   const response = await api('GET', '/api/session');
   const session = (await response.json()) as Session;
   ticket = session.ticket;
+  isCluster = session.cluster === true;
   // All tabs share one session, so this page is outdated when another signs in or out.
   addEventListener('storage', ({ key }) => {
     if (key === TOKEN_ITEM) location.reload();
@@ -214,6 +216,13 @@ export function controlWith(options: Pick<RequestOptions, 'headers' | 'signal'>)
 
 /** Sends a request of the control protocol. Only the operator may. */
 export const control = controlWith({});
+
+/** Whether the pool is a cluster whose name stands for all its partitions. */
+export async function meansAllPartitions(): Promise<boolean> {
+  if (!isCluster) return false;
+  const { scope, partitions } = await control({ verb: 'cluster-scope' });
+  return scope === 'all' && partitions > 1;
+}
 
 /** Sends the requests of a paged task, which ends with `work`. */
 export async function withConnection<T>(work: (control: Control) => Promise<T>): Promise<T> {

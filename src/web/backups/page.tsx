@@ -60,6 +60,7 @@ function BackupList() {
   };
   const actions = (backup: BackupReport) => {
     const { name } = backup;
+    const isOfCluster = backup.cluster_target !== undefined;
     return (
       <>
         <Button small label={`Restore from ${name}`} href={href(['backups', name])}>
@@ -71,13 +72,17 @@ function BackupList() {
             {
               label: 'Run now',
               icon: 'play',
-              onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name, force: false }),
+              onSelect: () => void start(`Run of "${name}"`, { verb: 'backup-run', name, force: false }, isOfCluster),
             },
             {
               label: 'Check',
               icon: 'shield',
               onSelect: () =>
-                void start(`Check of "${name}"`, { verb: 'backup-check', name, latest: false, quick: false }),
+                void start(
+                  `Check of "${name}"`,
+                  { verb: 'backup-check', name, latest: false, quick: false },
+                  isOfCluster,
+                ),
             },
             backup.mass_change !== undefined && {
               label: 'Confirm the change',

@@ -7,16 +7,16 @@ import { Notice, Progress } from '../ui/indicators.js';
 import { useStore } from '../ui/load.js';
 import { forget, transfers, type Result, type Transfer } from './transfers.js';
 
-function Running({ transfer: { title, progress, stopper } }: { readonly transfer: Transfer }) {
+function Running({ transfer: { title, progress, stopper, isUnstoppable } }: { readonly transfer: Transfer }) {
   return (
     <>
       <Progress label={title} value={progress?.fraction ?? null} />
       <p>
-        {progress === undefined ? 'It is starting.' : sentence(`it is ${progressText(progress)}`)} Closing or reloading
-        this tab stops it.
+        {progress === undefined ? 'It is starting.' : sentence(`it is ${progressText(progress)}`)}{' '}
+        {isUnstoppable ? 'The cluster completes it without this tab.' : 'Closing or reloading this tab stops it.'}
       </p>
       <div class="row">
-        <Button small onClick={() => stopper.abort()}>
+        <Button small disabled={isUnstoppable} onClick={() => stopper.abort()}>
           Stop
         </Button>
       </div>

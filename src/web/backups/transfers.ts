@@ -6,7 +6,8 @@ import type { Outcome } from '../../admin/backups/transfer-task.js';
 import type { ControlRequest } from '../../admin/operations.js';
 import type { TransferProgress } from '../../copies/backup/backup-report.js';
 import type { CheckResult, Incomplete, ReceiveResult, RunResult } from '../../copies/backup/results.js';
-import { withConnection } from '../api/client.js';
+import { type Control, withConnection } from '../api/client.js';
+import { inAllPartitions } from '../api/partitions.js';
 import { errorText, formatBytes, formatTime, plural } from '../ui/format.js';
 import type { Tone } from '../ui/indicators.js';
 import { Store } from '../ui/load.js';
@@ -25,6 +26,7 @@ export interface Transfer {
   readonly title: string;
   readonly stopper: AbortController;
   progress?: TransferProgress;
+  isUnstoppable?: boolean;
   result?: Result;
 }
 
@@ -106,23 +108,38 @@ export function forget(transfer: Transfer): void {
   transfers.set(transfers.value.filter((each) => each !== transfer));
 }
 
-/** Does nothing while a transfer with this title is running. */
-export async function start(title: string, request: Request): Promise<void> {
+/** The worst outcome stands for those of all partitions. */
+function joinResults(results: readonly Result[]): Result {
+  const tone =
+    (['danger', 'warning'] as const).find((each) => results.some((result) => result.tone === each)) ?? 'good';
+  return {
+    tone,
+    message: results.map(({ message }) => message).join(' '),
+    details: results.flatMap(({ details }) => details),
+  };
+}
+
+/** Does nothing while a transfer with this title is running. @param isOfCluster all partitions have the backup */
+export async function start(title: string, request: Request, isOfCluster = false): Promise<void> {
   const earlier = transfers.value.find((each) => each.title === title);
   if (earlier !== undefined && earlier.result === undefined) return;
   const transfer: Transfer = { title, stopper: new AbortController() };
   transfers.set([transfer, ...transfers.value.filter((each) => each !== earlier && each.result?.tone !== 'good')]);
-  const result = await withConnection(async (control): Promise<Result> => {
+  const follow = async (control: Control, partition?: number): Promise<Result> => {
     let page = await control(request);
     while (page.outcome === null) {
-      if (transfer.stopper.signal.aborted) {
+      // The node completes a request for all partitions.
+      if (transfer.stopper.signal.aborted && partition === undefined) {
         return { tone: 'warning', message: 'You have stopped it. Start it again to complete it.', details: [] };
       }
-      update(transfer, { progress: page.progress });
+      update(transfer, { progress: page.progress, isUnstoppable: partition !== undefined });
       page = await control({ verb: 'backup-more', incomplete: true });
     }
-    return resultOf(page.outcome);
-  }).catch((error: unknown): Result => ({
+    const own = resultOf(page.outcome);
+    return partition === undefined ? own : { ...own, message: `Partition ${partition}: ${own.message}` };
+  };
+  const running = isOfCluster ? inAllPartitions(request, follow).then(joinResults) : withConnection(follow);
+  const result = await running.catch((error: unknown): Result => ({
     tone: 'danger',
     message: `It has failed. ${errorText(error)}`,
     details: [],

@@ -165,7 +165,7 @@ export function ClusterPage() {
             )}
             <Card
               title="Partitions"
-              description="The other pages show the disks, files and snapshots of partition 0."
+
               flush
             >
               <Table

@@ -1,7 +1,7 @@
 /** The dialogs that add, replace and remove a disk. They send the same requests as `ostraka disk`. */
 import { useState } from 'preact/hooks';
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
-import { ApiError, control } from '../api/client.js';
+import { ApiError } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';
 import { sentence } from '../ui/format.js';
@@ -9,6 +9,7 @@ import { Facts } from '../ui/page.js';
 import { toast } from '../ui/toast.js';
 import type { ControlRequest, AnswerOf } from '../../admin/operations.js';
 import { SUBCODES } from '../../base/subcodes.js';
+import { diskControl } from './host.js';
 
 interface Props {
   readonly disk: DiskReport;
@@ -22,7 +23,7 @@ export type DiskRequest = ControlRequest<
 >;
 
 export async function changeDisks<R extends DiskRequest>(request: R): Promise<AnswerOf<R['verb']>> {
-  const answer = await control(request);
+  const answer = await diskControl(request);
   if (answer.warnings.length > 0) toast(answer.warnings.map(sentence).join(' '), 'warning');
   return answer;
 }

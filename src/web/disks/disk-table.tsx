@@ -1,7 +1,6 @@
 /** The table of the disks, with the actions on each. */
 import { smartState } from '../../admin/monitoring/api/smart-text.js';
 import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
-import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';
 import { formatBytes, formatCount, sentence } from '../ui/format.js';
@@ -13,6 +12,7 @@ import { Table, type Column } from '../ui/table.js';
 import { attempt, toast } from '../ui/toast.js';
 import { diskName, DiskState, Smart } from './details.js';
 import { changeDisks, type DiskRequest } from './dialogs.js';
+import { diskControl } from './host.js';
 
 export type OpenDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
 
@@ -59,7 +59,8 @@ function Space(disk: DiskReport) {
   return (
     <div class="disk-space">
       <span class="small nowrap">
-        {formatBytes(disk.used_bytes)} <span class="muted">of {formatBytes(disk.size_bytes)}</span>
+        {formatBytes(disk.used_bytes)}{' '}
+        <span class="muted">of {disk.size_unknown === true ? 'an unknown size' : formatBytes(disk.size_bytes)}</span>
       </span>
       <Progress label={`Used space of disk ${disk.number}`} value={share} tone={spaceTone(share)} />
     </div>
@@ -98,7 +99,7 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
     }
   };
   const bringOnline = async () => {
-    const { present, reason } = (await control({ verb: 'online', disk: id })).disk;
+    const { present, reason } = (await diskControl({ verb: 'online', disk: id })).disk;
     if (present) toast(`Disk ${number} is online.`);
     else toast(`Disk ${number} cannot be used yet: ${sentence(reason ?? 'it cannot be found')}`, 'warning');
   };

@@ -8,6 +8,7 @@ import type { DedupResult } from '../../engine/durability/space/dedup.js';
 import { dedupSentences } from '../../admin/monitoring/api/dedup-text.js';
 import { compactSentences } from '../../admin/monitoring/api/space-text.js';
 import { control } from '../api/client.js';
+import { controlAll } from '../api/partitions.js';
 import { isActive, jobName, JobProgress } from '../overview/job-progress.js';
 import { Message } from '../overview/message.js';
 import { Button } from '../ui/button.js';
@@ -17,6 +18,7 @@ import { formatAgo, formatBytes, formatDuration, plural, sentence } from '../ui/
 import { Badge, type Tone } from '../ui/indicators.js';
 import { usePoolStatus } from '../ui/pool-status.js';
 import { attempt } from '../ui/toast.js';
+import { chosenHost, diskControl } from './host.js';
 import { ScrubSchedule } from './scrub-schedule.js';
 
 interface Kind {
@@ -102,8 +104,10 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
       return;
     }
     setPending(action);
+    // The other buttons belong to the run that the page shows.
+    const request = action === 'start' && chosenHost.value === '' ? controlAll : diskControl;
     await attempt(
-      () => control({ verb: 'job', kind, action }),
+      () => request({ verb: 'job', kind, action }),
       action === 'start' ? `The ${kind} has started.` : undefined,
     );
     setPending(undefined);
@@ -192,7 +196,7 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
                 </p>
               )}
               {job.kind === 'scrub' && <ScrubSchedule readOnly={readOnly} />}
-              {job.kind === 'dedup' && <DedupSetting readOnly={readOnly} />}
+              {job.kind === 'dedup' && chosenHost.value === '' && <DedupSetting readOnly={readOnly} />}
             </div>
             {kind?.afterCancel !== undefined && !readOnly && <Controls job={job} {...kind} />}
             {isActive(job) && <JobProgress job={job} />}

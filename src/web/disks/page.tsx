@@ -2,7 +2,6 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { DiskReport, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { survivalSentence } from '../../admin/monitoring/api/survival-text.js';
-import { control } from '../api/client.js';
 import { Message } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
@@ -15,6 +14,7 @@ import { DetailsDialog } from './details.js';
 import { AddDialog, RemoveDialog, ReplaceDialog } from './dialogs.js';
 import { DiskTable } from './disk-table.js';
 import './disks.css';
+import { diskControl, HostChoice, OnChosenHost } from './host.js';
 import { Jobs } from './jobs.js';
 
 type Open = { readonly kind: 'add' } | { readonly kind: 'replace' | 'remove'; readonly disk: DiskReport };
@@ -37,12 +37,20 @@ function useRemovalAfterHeal(status: StatusReport | undefined): (id: string) => 
   useEffect(() => {
     if (rebuilt === undefined) return;
     setId(undefined);
-    control({ verb: 'disk-remove', disk: rebuilt, force: false }).catch(() => undefined);
+    diskControl({ verb: 'disk-remove', disk: rebuilt, force: false }).catch(() => undefined);
   }, [rebuilt]);
   return setId;
 }
 
-export function DisksPage({ route }: PageProps) {
+export function DisksPage(props: PageProps) {
+  return (
+    <OnChosenHost>
+      <Disks {...props} />
+    </OnChosenHost>
+  );
+}
+
+function Disks({ route }: PageProps) {
   const load = usePoolStatus();
   const [open, setOpen] = useState<Open | undefined>(undefined);
   const close = () => {
@@ -70,6 +78,7 @@ export function DisksPage({ route }: PageProps) {
         </Button>
       }
     >
+      <HostChoice />
       <Loaded load={load}>
         {({ disks, jobs, health, problems }) => (
           <>

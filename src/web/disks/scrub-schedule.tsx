@@ -1,6 +1,5 @@
 /** Shows and changes how often a scrub starts. `#/disks?schedule` opens the dialog. */
 import { useState } from 'preact/hooks';
-import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { nowMs } from '../ui/clock.js';
 import { FormDialog } from '../ui/dialog.js';
@@ -9,6 +8,7 @@ import { errorText, formatTime, plural } from '../ui/format.js';
 import { useLoad } from '../ui/load.js';
 import { href, useRouteFlag } from '../ui/router.js';
 import { toast } from '../ui/toast.js';
+import { diskControl } from './host.js';
 
 const SUGGESTED_DAYS = 30;
 /** The time of the next scrub changes when one ends. */
@@ -17,7 +17,7 @@ const SCHEDULE_EVERY_MS = 10_000;
 function ScheduleDialog({ days, onClose }: { readonly days: number; readonly onClose: () => void }) {
   const [text, setText] = useState(String(days || SUGGESTED_DAYS));
   const save = async () => {
-    const saved = await control({ verb: 'scrub-schedule', days: Number(text) });
+    const saved = await diskControl({ verb: 'scrub-schedule', days: Number(text) });
     toast(saved.days === 0 ? 'Scrubs are no longer scheduled.' : 'The scrub schedule is saved.');
   };
   return (
@@ -38,7 +38,7 @@ function ScheduleDialog({ days, onClose }: { readonly days: number; readonly onC
 
 export function ScrubSchedule({ readOnly }: { readonly readOnly: boolean }) {
   const [isOpen, close] = useRouteFlag('schedule');
-  const { data, error } = useLoad(() => control({ verb: 'scrub-schedule' }), [isOpen], SCHEDULE_EVERY_MS);
+  const { data, error } = useLoad(() => diskControl({ verb: 'scrub-schedule' }), [isOpen], SCHEDULE_EVERY_MS);
   if (data === undefined) return error === undefined ? null : <p class="small">{errorText(error)}</p>;
   const { days, next_at: next } = data;
   const due = next === null || next * 1000 <= nowMs() ? 'now' : formatTime(next);

@@ -4,10 +4,11 @@
  */
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { RestoreFailure } from '../../admin/snapshots/reports.js';
-import { withConnection } from '../api/client.js';
+import { inAllPartitions } from '../api/partitions.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
 import { plural, sentence } from '../ui/format.js';
+import { useIsCluster } from '../ui/pool-status.js';
 import { toast } from '../ui/toast.js';
 import type { DialogProps } from './file-dialog.js';
 import { escapeName, shownName } from './names.js';
@@ -79,26 +80,24 @@ const TARGETS = [
 function useRestore(snapshot: string, subject: string) {
   const [files, setFiles] = useState(0);
   const closing = useClosing();
-  const restore = (path: string[], to: string[]) =>
-    withConnection(async (control) => {
-      // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
-      const paths = /\p{Cs}/u.test(path.join('/'))
-        ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true }
-        : { path, to };
+  const restore = async (path: string[], to: string[]) => {
+    // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
+    const paths = /\p{Cs}/u.test(path.join('/'))
+      ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true }
+      : { path, to };
+    const request = { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths } as const;
+    const counts = await inAllPartitions(request, async (control) => {
       const failures: RestoreFailure[] = [];
       const omissions: RestoreFailure[] = [];
       let state = { files: 0, failed: 0, omitted: 0, versions: 0 };
-      for await (const page of taskPages(
-        { request: control },
-        { verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths },
-      )) {
+      for await (const page of taskPages({ request: control }, request)) {
         for (const each of page.items) {
           const shown = 'kind' in each ? omissions : failures;
           if (shown.length < FAILURES_SHOWN_MAX) shown.push(each);
         }
         state = page.state;
         setFiles(state.files);
-        if (closing.aborted && !page.done) return;
+        if (closing.aborted && !page.done) return undefined;
       }
       const reasons = [...failures, ...omissions]
         .map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`))
@@ -107,10 +106,13 @@ function useRestore(snapshot: string, subject: string) {
       if (state.omitted > 0) {
         throw new Error(`${subject} was restored with ${plural(state.omitted, 'omission')}. ${reasons}`);
       }
-      toast(
-        state.files + state.versions === 0 ? `${subject} is already as in the snapshot.` : `${subject} was restored.`,
-      );
+      return state.files + state.versions;
     });
+    if (counts.includes(undefined)) return;
+    toast(
+      counts.every((count) => count === 0) ? `${subject} is already as in the snapshot.` : `${subject} was restored.`,
+    );
+  };
   return { restore, closing, progress: files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p> };
 }
 
@@ -157,7 +159,8 @@ export function RestoreAllDialog({ snapshot, onClose }: { readonly snapshot: str
       onClose={() => closing.aborted || onClose()}
     >
       <p>
-        A file that now has the same path is replaced. Files that were added later stay. To restore less, browse the
+        A file that now has the same path is replaced. Files that were added later stay.
+        {useIsCluster() && ' A cluster restores all partitions that its name stands for.'} To restore less, browse the
         snapshot.
       </p>
       <Select label="Restore to" options={WHOLE_TARGETS} value={target} onChange={setTarget} />

@@ -2,7 +2,8 @@
 import { useRef, useState } from 'preact/hooks';
 import type { SnapshotReport } from '../../admin/snapshots/reports.js';
 import { partitionName } from '../../pool/config/partition-name.js';
-import { chosenPartition, control } from '../api/client.js';
+import { chosenPartition } from '../api/client.js';
+import { controlAll } from '../api/partitions.js';
 import { listSnapshots } from '../api/snapshots.js';
 import { Button } from '../ui/button.js';
 import { Select } from '../ui/field.js';
@@ -91,7 +92,9 @@ export function FilesPage({ session, route }: PageProps) {
     if (dialog === 'folder') {
       await source.makeFolder([...view.path, checkName(text)]);
     } else {
-      toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`);
+      toast(
+        `The snapshot "${(await controlAll({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`,
+      );
     }
     setRound(round + 1);
   };

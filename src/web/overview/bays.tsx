@@ -14,7 +14,7 @@ function Bay({ disk }: { readonly disk: DiskReport }) {
     <a
       class={`bay tone-${tone}`}
       href={href(['disks', disk.id])}
-      title={disk.present ? `${disk.path}, ${formatBytes(disk.size_bytes)}` : disk.path}
+      title={disk.present && disk.size_unknown !== true ? `${disk.path}, ${formatBytes(disk.size_bytes)}` : disk.path}
     >
       <span class={disk.present ? 'bay-gauge' : 'bay-gauge absent'}>
         {disk.present && <span style={{ height: `${percent}%` }} />}

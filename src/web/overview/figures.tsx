@@ -56,14 +56,15 @@ function Tolerance({ status }: Props) {
 
 function Space({ status }: Props) {
   const share = status.usable_bytes === 0 ? 0 : 1 - status.free_bytes / status.usable_bytes;
+  const isKnown = status.space_unknown !== true;
   const saved = status.dedup?.saved_bytes ?? 0;
   return (
-    <Figure name="Free space" value={formatBytes(status.free_bytes)}>
-      <Progress label="Used space" value={share} tone={spaceTone(share)} />
+    <Figure name="Free space" value={isKnown ? formatBytes(status.free_bytes) : 'Unknown'}>
+      {isKnown && <Progress label="Used space" value={share} tone={spaceTone(share)} />}
       <p class="muted small">
-        {formatBytes(status.used_bytes)} stored, {formatBytes(status.usable_bytes)} in all
+        {formatBytes(status.used_bytes)} stored{isKnown && `, ${formatBytes(status.usable_bytes)} in all`}
       </p>
-      {status.space && <p class="muted small">{spaceUseText(status.space)}</p>}
+      {status.space && <p class="muted small">{spaceUseText(status.space, !isKnown)}</p>}
       {saved > 0 && <p class="muted small">Shared data saves {formatBytes(saved)}</p>}
     </Figure>
   );

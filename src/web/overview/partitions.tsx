@@ -1,6 +1,6 @@
 /** The health of all partitions of a cluster, above the details of the chosen one. */
 import { useContext } from 'preact/hooks';
-import { clusterProblems } from '../../admin/monitoring/api/cluster-text.js';
+import { clusterFigures, clusterProblems } from '../../admin/monitoring/api/cluster-text.js';
 import type { PartitionStatus } from '../../admin/monitoring/api/whole-cluster.js';
 import { chosenPartition, inPartition } from '../api/client.js';
 import { errorText, formatBytes } from '../ui/format.js';
@@ -46,7 +46,7 @@ export function Partitions() {
   return (
     <>
       {problems.length > 0 && <Notice tone={HEALTH[data.health].tone}>{problems}</Notice>}
-      <Card title="All partitions" flush>
+      <Card title="All partitions" description={clusterFigures(data).join(' ')} flush>
         <Table label="All partitions" columns={COLUMNS} rows={data.partitions} rowKey={({ partition }) => partition} />
       </Card>
       <h2>Partition {chosenPartition}</h2>

@@ -2,7 +2,8 @@
 import { useState } from 'preact/hooks';
 import { taskPages } from '../../admin/paging.js';
 import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
-import { control, withConnection } from '../api/client.js';
+import { meansAllPartitions } from '../api/client.js';
+import { controlAll, inAllPartitions } from '../api/partitions.js';
 import { listSnapshots } from '../api/snapshots.js';
 import { NameDialog, RestoreAllDialog, SNAPSHOT_DIALOG } from '../files/change-dialogs.js';
 import { folderLink } from '../files/names.js';
@@ -50,11 +51,13 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
 
 async function remove(name: string, backup: string | undefined): Promise<void> {
   const ofBackup = backup === undefined ? '' : ` The next run of the backup "${backup}" must read all files again.`;
-  const message = `Files that only this snapshot has are then gone for good.${ofBackup}`;
+  const reach = (await meansAllPartitions()) ? 'It is deleted in all partitions. ' : '';
+  const message = `${reach}Files that only this snapshot has are then gone for good.${ofBackup}`;
   if (!(await confirm({ title: `Delete the snapshot "${name}"?`, message, confirmLabel: 'Delete' }))) return;
-  const work = withConnection(async (request) => {
+  const deletion = { verb: 'snapshot-delete', name } as const;
+  const work = inAllPartitions(deletion, async (request) => {
     // The daemon frees the space without anyone watching.
-    for await (const { state } of taskPages({ request }, { verb: 'snapshot-delete', name })) {
+    for await (const { state } of taskPages({ request }, deletion)) {
       if (state.deleted) return;
     }
   });
@@ -71,7 +74,7 @@ export function SnapshotsPage() {
   const sized = useLoad((signal) => listSnapshots(true, signal), [round, state?.count]);
   const reload = () => setRound((last) => last + 1);
   const take = async (name: string) => {
-    toast(`The snapshot "${(await control({ verb: 'snapshot-create', name: name || undefined })).name}" was taken.`);
+    toast(`The snapshot "${(await controlAll({ verb: 'snapshot-create', name: name || undefined })).name}" was taken.`);
     reload();
   };
   const actions = ({ name, held_until: held, base_of: backup }: ListedSnapshot) => (

@@ -1,6 +1,7 @@
 /** Shows and changes the snapshot schedule. `#/snapshots?schedule` opens the dialog. */
 import type { Period, Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { control } from '../api/client.js';
+import { controlAll } from '../api/partitions.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField, useForm } from '../ui/field.js';
@@ -37,7 +38,7 @@ function ScheduleDialog({ schedule, onClose }: { readonly schedule: Schedule; re
   const { form, field } = useForm(eachPeriod((period) => String(first[period])));
   const counts = eachPeriod((period) => Number(form[period]));
   const save = async () => {
-    await control({ verb: 'snapshot-schedule', counts });
+    await controlAll({ verb: 'snapshot-schedule', counts });
     toast('The snapshot schedule is saved.');
   };
   return (

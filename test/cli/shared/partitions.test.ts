@@ -1,11 +1,11 @@
 /** Tests which partitions a command covers, and that it ends with the worst of their exit codes. */
 import t from 'tap';
+import { emptyCoverage } from '../../../src/admin/api/fan-out.js';
 import { OperatingError, type ErrnoName } from '../../../src/base/errors.js';
+import { SUBCODES } from '../../../src/base/subcodes.js';
 import type { Context } from '../../../src/cli/shared/context.js';
-import { reachOf, runInPartitions } from '../../../src/cli/shared/partitions.js';
-
-const nothing = (): undefined => undefined;
-const output = { filtered: () => output, endProgress: nothing, result: nothing };
+import { exitCodeOfPartitions } from '../../../src/cli/shared/each-partition.js';
+import { reachOf } from '../../../src/cli/shared/partitions.js';
 
 t.test('the exit code', async (t) => {
   for (const [codes, expected] of [
@@ -15,23 +15,24 @@ t.test('the exit code', async (t) => {
     [[8, 0], 8],
     [[0, 0], 0],
   ] as const) {
-    await runInPartitions({ output } as unknown as Context, 'each', ['0', '1'], async (pool) => {
-      process.exitCode = codes[Number(pool)];
-    });
-    const found = process.exitCode;
-    process.exitCode = undefined;
-    t.equal(found, expected, codes.join());
+    const covered = new Map(codes.map((exitCode, partition) => [partition, { exitCode }]));
+    t.equal(exitCodeOfPartitions({ ...emptyCoverage<never>(), covered }, false), expected, codes.join());
   }
 });
 
 t.test('a cluster that gives no answer does not pass for a single pool', async (t) => {
-  const reachAfter = (code: ErrnoName, title: string): Promise<unknown> => {
-    const client = { request: () => Promise.reject(new OperatingError(code, 'no scope')) };
-    const context = { output, remote: () => client } as unknown as Context;
-    return reachOf(context, title, 'own', 'big', 'name');
+  const reachAfter = (code: ErrnoName, title: string, subcode?: string): Promise<unknown> => {
+    const client = { request: () => Promise.reject(new OperatingError(code, 'no scope', { subcode })) };
+    const context = { remote: () => client } as unknown as Context;
+    return reachOf(context, title, 'whole', 'big', 'name');
   };
   await t.rejects(reachAfter('ENOTCONN', 'snapshot create'), { code: 'ENOTCONN' });
   t.same(await reachAfter('EINVAL', 'snapshot create'), {}, 'a pool that is no cluster');
   t.same(await reachAfter('ENOENT', 'snapshot create'), {}, 'an older daemon');
-  t.same(await reachAfter('ENOTCONN', 'status'), {}, 'status reports the failure itself');
+  await t.rejects(reachAfter('ENOTCONN', 'status'), { code: 'ENOTCONN' });
+  await t.rejects(
+    reachAfter('EPROTO', 'snapshot create', SUBCODES.foreignAnswer),
+    { code: 'EPROTO' },
+    "a proxy's page",
+  );
 });

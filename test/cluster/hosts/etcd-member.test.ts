@@ -1,4 +1,5 @@
 /** A host's certificates and the upkeep of its member, against the real etcd. */
+import { Buffer } from 'node:buffer';
 import { X509Certificate } from 'node:crypto';
 import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -20,7 +21,8 @@ import {
 } from '../../../src/cluster/hosts/admission.js';
 import { ensureAuthority, ensureCertificate, revokeHosts } from '../../../src/cluster/hosts/certificates.js';
 import { Connection } from '../../../src/cluster/hosts/connection.js';
-import { ensureEtcd, reclaimSpace, stopEtcd } from '../../../src/cluster/hosts/etcd-member.js';
+import { reclaimSpace } from '../../../src/cluster/hosts/etcd/member.js';
+import { ensureEtcd, stopEtcd } from '../../../src/cluster/hosts/etcd/process.js';
 import { portOf, type Host } from '../../../src/cluster/hosts/host.js';
 import { EtcdAdmin, type Member } from '../../../src/cluster/etcd/etcd-admin.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';

@@ -41,7 +41,6 @@ void t.test('a cluster is set up', { skip: lacksEtcd(), timeout: 600_000 }, asyn
       partitions: 1,
       leaseSeconds: 6,
       code: { k: 1, m: 1 },
-      secrets: undefined,
       progress: () => undefined,
     };
     t.match(await createCluster(kv, { ...wanted, disks: stores }), [/root role.*--auto-compaction-retention/]);

@@ -4,7 +4,7 @@
 import { readFile } from 'node:fs/promises';
 import t from 'tap';
 import { exists } from '../../../src/base/owned-files.js';
-import { findEtcd } from '../../../src/cluster/hosts/etcd-member.js';
+import { findEtcd } from '../../../src/cluster/hosts/etcd/releases.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { cannotBoot, Container } from '../../support/container.js';
 import { mainProgram, until } from '../../support/pool.js';

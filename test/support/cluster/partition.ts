@@ -2,6 +2,7 @@
  * One partition with real etcd and stores in memory. The test process opens it as any of several nodes, without
  * daemons.
  */
+import { Buffer } from 'node:buffer';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -20,7 +21,7 @@ import type { Follower } from '../../../src/cluster/log/follower.js';
 import { readLog, type LogState } from '../../../src/cluster/log/layout.js';
 import type { Folders } from '../../../src/pool/config/folders.js';
 import type { PoolDefinition } from '../../../src/pool/config/pool-definition.js';
-import { createPartition } from '../../../src/cluster/node/partition/create-partition.js';
+import { createPartition, newEncryption } from '../../../src/cluster/node/partition/create-partition.js';
 import { partitionEnvironment } from '../../../src/cluster/node/partition/environment.js';
 import { followPartition, type PartitionOnNode } from '../../../src/cluster/node/partition/follow.js';
 import { openPool } from '../../../src/pool/open-pool.js';
@@ -97,8 +98,8 @@ export class TestPartition {
         address: storeAddress(`disk-${index + 1}`),
         zone,
       })),
-      clusterKeys: made.keys,
-      secrets: [{ kind: 'key-file', secret: new Secret(systemRandom.bytes(256)) }],
+      ...(made.keys &&
+        (await newEncryption([{ kind: 'key-file', secret: new Secret(systemRandom.bytes(256)) }], made.keys))),
     });
     const node = { name: 'node', id: newUuid(systemRandom), listen: { host: '127.0.0.1', port: 1 } };
     made.definition = { ...definition, cluster: { name, partition: 0, etcd: etcd.settings, node } };

@@ -13,6 +13,7 @@ import type { Pool } from '../../../pool/pool.js';
 import type { AlertTest, DeliveryReport, EventReport, ReceiverReport } from '../api/event-report.js';
 import { smartFindings } from '../api/smart-text.js';
 import type { DiskHardware, StatusReport } from '../api/status-report.js';
+import type { ClusterProblem } from '../api/whole-cluster.js';
 import { clusterConditions, smartWarnings, type ClusterOutages } from '../events/conditions.js';
 import {
   addEvent,
@@ -38,6 +39,8 @@ export interface ClusterAlerts {
   /** @throws OperatingError */
   readonly receivers: () => readonly Receiver[];
   readonly outages: () => ClusterOutages;
+  /** Looks at the machines again. */
+  readonly problems: () => Promise<readonly ClusterProblem[]>;
 }
 
 export interface EventServiceOptions {

@@ -59,10 +59,12 @@ export const hostDiskSchema = v.object({
   used_bytes: v.nullable(count),
 });
 
-const hostReportSchema = v.object({
+export const hostReportSchema = v.object({
   name: text,
   address: text,
+  zone: v.optional(text),
   online: flag,
+  etcd: about('The URL of its member of etcd, if it runs one.', v.optional(text)),
   leaving: about('The host is being retired or replaced.', flag),
   code: about("K+M of the host's store.", text),
   health: about("That of the host's store, or unknown.", text),

@@ -1,4 +1,6 @@
 /** Words the reports on a whole cluster. The console uses this too, so it imports no schemas. */
+import { plural } from '../../../base/plural.js';
+import { spaceText } from './space-text.js';
 import type { ClusterStatus, Missing, Place } from './whole-cluster.js';
 
 export const placeText = ({ node, partition }: Place): string => `${node}, partition ${partition}`;
@@ -8,8 +10,8 @@ export function missingText({ node, partition, reason }: Missing): string {
   return `Node "${node}" gave no answer${partition === null ? '' : ` for partition ${partition}`}: ${reason}.`;
 }
 
-/** Returns a sentence for everything that is wrong. */
-export function clusterProblems({
+/** A node of an earlier release has no list of its problems. */
+function olderProblems({
   offline_nodes: offline,
   full_nodes: full,
   host_problems: hosts = [],
@@ -22,8 +24,27 @@ export function clusterProblems({
     ...partitions.flatMap(({ pool, lagging_nodes: lagging }) =>
       lagging.map((node) => `${pool}: The replica on node "${node}" is behind.`),
     ),
-    ...partitions.flatMap(({ pool, error, problems }) =>
-      error === null ? problems.map(({ message }) => `${pool}: ${message}`) : [`${pool} gave no answer: ${error}.`],
-    ),
   ];
+}
+
+/** Returns a sentence for everything that is wrong. */
+export function clusterProblems(status: ClusterStatus): string[] {
+  const outside = status.problems?.map(({ message }) => message) ?? olderProblems(status);
+  const inside = status.partitions.flatMap(({ pool, error, problems }) =>
+    error === null ? problems.map(({ message }) => `${pool}: ${message}`) : [`${pool} gave no answer: ${error}.`],
+  );
+  return [...outside, ...inside];
+}
+
+/** Returns the sentences on the cluster's space and its zones. */
+export function clusterFigures({ space, zones_may_fail: zones }: ClusterStatus): string[] {
+  const sentences: string[] = [];
+  if (space) {
+    const { used_bytes: used, free_bytes, usable_bytes } = space;
+    const known = free_bytes === null || usable_bytes === null ? undefined : { free_bytes, usable_bytes };
+    sentences.push(`Space: ${spaceText(used, known)}.`);
+  }
+  if (zones === 0) sentences.push('The cluster does not survive the loss of every zone.');
+  else if (typeof zones === 'number') sentences.push(`The cluster survives the loss of any ${plural(zones, 'zone')}.`);
+  return sentences;
 }

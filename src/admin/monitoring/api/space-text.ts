@@ -3,14 +3,23 @@ import { formatBytes } from '../../../base/values/readable.js';
 import type { CompactResult } from '../../../engine/durability/space/compact.js';
 import type { SpaceReport } from './space-report.js';
 
-export function spaceUseText(space: SpaceReport): string {
+export function spaceText(
+  usedBytes: number,
+  known: { readonly free_bytes: number; readonly usable_bytes: number } | undefined,
+): string {
+  const used = `${formatBytes(usedBytes)} used`;
+  if (known === undefined) return `${used}; the free space is unknown, because a store tells no size`;
+  return `${used}, ${formatBytes(known.free_bytes)} free of ${formatBytes(known.usable_bytes)} usable`;
+}
+
+export function spaceUseText(space: SpaceReport, isFreeUnknown = false): string {
   const parts = [
     `${formatBytes(space.live_bytes)} live`,
     `${formatBytes(space.history_bytes)} history`,
     `${formatBytes(space.other_bytes)} other`,
     `${formatBytes(space.reclaimable_bytes)} reclaimable`,
-    `${formatBytes(space.free_bytes)} free now`,
   ];
+  if (!isFreeUnknown) parts.push(`${formatBytes(space.free_bytes)} free now`);
   return `${parts.join(', ')}${space.measuring ? ' (still measuring)' : ''}`;
 }
 

@@ -143,6 +143,10 @@ export const diskReportSchema = v.object({
   ),
   used_bytes: count,
   free_bytes: count,
+  size_unknown: about(
+    'It is a store that tells no size, so its size and its free space are nominal.',
+    v.optional(flag),
+  ),
   free_inodes: about(
     'Null if the number is unknown, or the file system has no fixed number of inodes.',
     v.nullable(count),
@@ -318,6 +322,7 @@ export const statusReportSchema = v.object({
    */
   usable_bytes: count,
   used_bytes: count,
+  space_unknown: about('The usable and the free space rest on the nominal size of a store.', v.optional(flag)),
   free_bytes: about(
     'The space for more data. It includes the reclaimable space, because a write waits for that.',
     count,

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { about, count, integer, text, type Infer } from '../../../base/data/schemas.js';
 import { auditPageSchema, auditPositionsSchema, auditSearchFields } from './audit-page.js';
+import { hostReportSchema } from './cluster-report.js';
 import { EVENT_PAGE_MAX, eventReportSchema } from './event-report.js';
 import { healthProblemSchema, poolHealthSchema } from './status-report.js';
 
@@ -11,9 +12,30 @@ export const missingSchema = about(
 );
 export type Missing = Infer<typeof missingSchema>[number];
 
+export const CLUSTER_PROBLEM_CODES = [
+  'etcd',
+  'etcd-member',
+  'node-offline',
+  'node-full',
+  'replica-behind',
+  'host-offline',
+  'host',
+] as const;
+
+const clusterProblemSchema = v.object({
+  code: v.picklist(CLUSTER_PROBLEM_CODES),
+  subject: about('The node, the host or the member of etcd that it concerns.', text),
+  health: healthProblemSchema.entries.health,
+  message: text,
+});
+export type ClusterProblem = Infer<typeof clusterProblemSchema>;
+
 export const clusterStatusSchema = v.object({
   cluster: text,
-  health: about('The worst health of any partition. It is `failing` if one gave no answer.', poolHealthSchema),
+  health: about(
+    'The worst health of any partition or problem. It is `failing` if a partition gave no answer.',
+    poolHealthSchema,
+  ),
   offline_nodes: about('Each of these makes the health at least `degraded`.', v.array(text)),
   full_nodes: about(
     'Their system disks are full or read-only. Each makes the health at least `degraded`.',
@@ -23,6 +45,25 @@ export const clusterStatusSchema = v.object({
     'What is wrong with the hosts that `cluster create` and `cluster join` have set up. Each makes the health at least `degraded`.',
     v.optional(v.array(v.object({ host: text, message: text }))),
   ),
+  problems: about(
+    'All that is wrong outside the partitions, including what the fields above say.',
+    v.optional(v.array(clusterProblemSchema)),
+  ),
+  space: about(
+    'It is null unless all partitions have answered.',
+    v.nullish(
+      v.object({
+        used_bytes: count,
+        usable_bytes: about('This field and the next are null if a store tells no size.', v.nullable(count)),
+        free_bytes: about('How much more users can store, in the standard class.', v.nullable(count)),
+      }),
+    ),
+  ),
+  zones_may_fail: about(
+    'How many more zones can fail while the cluster keeps its data and serves. It is null if that is unknown, or there are no zones.',
+    v.nullish(count),
+  ),
+  hosts: v.optional(v.array(hostReportSchema)),
   partitions: v.array(
     v.object({
       partition: count,

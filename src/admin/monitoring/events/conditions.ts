@@ -11,6 +11,7 @@ import { damagedText, overdueText, riskText } from '../api/copies-text.js';
 import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
 import { behindText, refusedText } from '../api/targets-text.js';
+import type { ClusterProblem } from '../api/whole-cluster.js';
 import { diskName, isAboutDisk } from '../health/verdict.js';
 import { conceal } from '../../../pool/process/concealed-log.js';
 import type { EventState, NewEvent } from './event-store.js';
@@ -145,7 +146,12 @@ function addSpace(found: Conditions, status: StatusReport, state: EventState): v
   const refuses = status.problems.some(({ code }) => code === 'too-few-disks');
   const unmeasured = status.problems.some(({ code }) => code === 'disk-unresponsive' || code === 'disk-read-only');
   const message = `Space is running low: ${spaceText(status)}. Delete files, or run "ostraka disk add".`;
-  if (status.usable_bytes > 0 && !refuses && status.free_bytes < share * status.usable_bytes) {
+  if (
+    status.usable_bytes > 0 &&
+    status.space_unknown !== true &&
+    !refuses &&
+    status.free_bytes < share * status.usable_bytes
+  ) {
     // The loss of a disk lowers the free space, so the warning waits to see whether it returns.
     found.set('space', {
       kind: 'space-low',
@@ -271,6 +277,7 @@ export function endingOf(
   if (
     topic === 'node' ||
     topic === 'host' ||
+    topic === 'cluster' ||
     topic === 'partition' ||
     (topic !== undefined && topic in TARGET_TROUBLES)
   ) {
@@ -297,10 +304,8 @@ export function endingOf(
 
 /** The parts of a cluster that are down, and so cannot report that themselves. */
 export interface ClusterOutages {
-  readonly nodes: readonly string[];
   readonly partitions: readonly number[];
-  /** A host's store has its own receivers, which the operator of a cluster need not know of. */
-  readonly hosts: readonly { readonly host: string; readonly message: string; readonly isFailing: boolean }[];
+  readonly problems: readonly ClusterProblem[];
   /** Only one leader reports them. Another keeps what it has reported earlier open until it is over. */
   readonly reports: boolean;
 }
@@ -310,20 +315,16 @@ export function clusterConditions(outages: ClusterOutages | undefined): Conditio
   const conditions: Conditions = new Map();
   const add = (key: string, event: NewEvent): unknown =>
     conditions.set(key, outages?.reports ? { ...event, settleMs: SLOW_SETTLE_MS } : 'unknown');
-  for (const node of outages?.nodes ?? []) {
-    add(`node:${node}`, {
-      kind: 'node-offline',
-      severity: 'warning',
-      message: `Node "${node}" of the cluster is offline.`,
-    });
-  }
-  for (const { host, message, isFailing } of outages?.hosts ?? []) {
-    const severity = isFailing ? 'critical' : 'warning';
-    add(`host:${host}/${severity}`, {
-      kind: 'host-problem',
-      severity,
-      message: `Host "${host}" of the cluster: ${message}`,
-    });
+  const { problems = [] } = outages ?? {};
+  for (const { code, subject, health } of problems) {
+    const severity = health === 'degraded' ? 'warning' : 'critical';
+    const same = problems.filter((each) => each.code === code && each.subject === subject);
+    const message = same.map((each) => each.message).join(' ');
+    const isNodeOffline = problems.some((each) => each.code === 'node-offline' && each.subject === subject);
+    if (code === 'node-offline')
+      add(`node:${subject}`, { kind: code, severity, message: `Node "${subject}" of the cluster is offline.` });
+    else if (code === 'host') add(`host:${subject}/${severity}`, { kind: 'host-problem', severity, message });
+    else if (!isNodeOffline) add(`cluster:${code}/${subject}`, { kind: 'cluster-problem', severity, message });
   }
   for (const number of outages?.partitions ?? []) {
     add(`partition:${number}`, {

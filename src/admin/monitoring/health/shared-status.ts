@@ -5,15 +5,15 @@ import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { StatusReport } from '../api/status-report.js';
 
-type Waiter = (status: StatusReport | undefined) => void;
+type Waiter<Status> = (status: Status | undefined) => void;
 
-export class SharedStatus {
+export class SharedStatus<Status = StatusReport> {
   /** The newest status that succeeded, and when it was complete. */
-  last: { readonly status: StatusReport; readonly monotonicMs: number } | undefined;
-  #waiting: Set<Waiter> | undefined;
+  last: { readonly status: Status; readonly monotonicMs: number } | undefined;
+  #waiting: Set<Waiter<Status>> | undefined;
 
   constructor(
-    private readonly read: () => Promise<StatusReport>,
+    private readonly read: () => Promise<Status>,
     private readonly clock: Clock,
   ) {}
 
@@ -21,13 +21,13 @@ export class SharedStatus {
    * Resolves with the status in progress or else a new one, and with undefined if that fails or takes longer than
    * `waitMs`.
    */
-  next(waitMs: number): Promise<StatusReport | undefined> {
+  next(waitMs: number): Promise<Status | undefined> {
     const starts = this.#waiting === undefined;
     this.#waiting ??= new Set();
     const waiting = this.#waiting;
     return new Promise((resolve) => {
       const cancel = this.clock.after(waitMs, () => end(undefined));
-      const end: Waiter = (status) => {
+      const end: Waiter<Status> = (status) => {
         cancel();
         waiting.delete(end);
         resolve(status);
@@ -37,7 +37,7 @@ export class SharedStatus {
     });
   }
 
-  async #refresh(waiting: ReadonlySet<Waiter>): Promise<void> {
+  async #refresh(waiting: ReadonlySet<Waiter<Status>>): Promise<void> {
     const status = await this.read().catch(ignoreFailure);
     if (status !== undefined) this.last = { status, monotonicMs: this.clock.monotonicMs() };
     this.#waiting = undefined;

@@ -2,17 +2,14 @@
  * Renders a pool's metrics for Prometheus, and keeps its traffic history. This file loads prom-client, so the daemon
  * imports it only while the console is enabled. docs/reference/metrics.md lists the metrics.
  */
-import type { PoolHealth } from '../api/status-report.js';
 import type { TrafficHistory } from '../api/traffic-report.js';
 import { SharedStatus } from '../health/shared-status.js';
 import { addActivityMetrics } from './activity-metrics.js';
 import { STATUS_WAIT_MS } from './limits.js';
-import { Scrape, stateSet } from './scrape.js';
+import { HEALTH_STATES, Scrape, stateSet } from './scrape.js';
 import type { MetricsSources } from './sources.js';
 import { addStatusMetrics } from './status-metrics.js';
 import { TrafficSampler } from './traffic-history.js';
-
-const HEALTH_STATES: readonly PoolHealth[] = ['good', 'degraded', 'endangered', 'failing', 'unknown'];
 
 /** It samples the traffic from its construction until `stop`. */
 export class PoolMetrics {

@@ -4,6 +4,7 @@
  */
 import { Counter, Gauge, Registry, type Metric } from 'prom-client';
 import type { OperationStats } from '../../../frontend/api/mount.js';
+import type { PoolHealth } from '../api/status-report.js';
 import { BUCKET_EXPONENT_MAX, BUCKET_EXPONENT_MIN } from './limits.js';
 
 type Labels = Readonly<Record<string, string | number>>;
@@ -85,3 +86,5 @@ export class Scrape {
     for (const [labels, value] of series) metric.inc(labels, value);
   }
 }
+
+export const HEALTH_STATES: readonly PoolHealth[] = ['good', 'degraded', 'endangered', 'failing', 'unknown'];

@@ -74,11 +74,13 @@ function addRedundancy(scrape: Scrape, status: StatusReport): void {
 }
 
 function addSpace(scrape: Scrape, status: StatusReport): void {
-  scrape.gauge('usable_bytes', 'The total space for data, after redundancy.', status.usable_bytes);
+  const isKnown = status.space_unknown !== true;
+  scrape.gauge('usable_bytes', 'The total space for data, after redundancy.', isKnown ? status.usable_bytes : null);
   scrape.gauge('used_bytes', 'The size of the stored data, before redundancy.', status.used_bytes);
-  scrape.gauge('free_bytes', 'The space for more data, after redundancy.', status.free_bytes);
+  scrape.gauge('free_bytes', 'The space for more data, after redundancy.', isKnown ? status.free_bytes : null);
   const uses = ['live', 'history', 'reclaimable', 'free', 'other'] as const;
-  const perUse = uses.map((use): Series => [{ use }, status.space?.[`${use}_bytes`] ?? null]);
+  const knownUses = uses.filter((use) => isKnown || (use !== 'free' && use !== 'other'));
+  const perUse = knownUses.map((use): Series => [{ use }, status.space?.[`${use}_bytes`] ?? null]);
   scrape.gauge('space_bytes', 'The usable space, divided by its use.', perUse);
   scrape.gauge('inodes', 'The number of files, directories and other inodes.', status.objects);
   scrape.gauge('snapshots', 'The number of snapshots.', status.snapshots?.count);
@@ -95,7 +97,11 @@ function addSpace(scrape: Scrape, status: StatusReport): void {
     'The size of the blobs of a storage class, before redundancy.',
     perClass('stored_bytes'),
   );
-  scrape.gauge('class_free_bytes', 'The space for more data in a storage class.', perClass('free_bytes'));
+  scrape.gauge(
+    'class_free_bytes',
+    'The space for more data in a storage class.',
+    isKnown ? perClass('free_bytes') : null,
+  );
   scrape.gauge(
     'class_disks_may_fail',
     'How many more disks can fail without loss of data in a storage class.',
@@ -124,7 +130,7 @@ function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
     disks.map((each) => [{ disk: each.number }, value(each)]);
   // The status gives a size of 0 for a disk that could not be measured.
   const space = (field: 'size_bytes' | 'free_bytes'): Series[] =>
-    perDisk((each) => (each.size_bytes > 0 ? each[field] : null));
+    perDisk((each) => (each.size_bytes > 0 && each.size_unknown !== true ? each[field] : null));
   const info = disks.map(({ number, path, role, zone, hardware }): Series => {
     return [
       { disk: number, path, role, zone: zone ?? '', model: hardware?.model ?? '', serial: hardware?.serial ?? '' },

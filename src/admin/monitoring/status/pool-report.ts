@@ -48,7 +48,7 @@ import { reportQuotas } from './quota-usage.js';
 import { withRebuild } from './rebuild-status.js';
 import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
 import { restoreNotes } from './restore-notes.js';
-import { reportSpace } from './space-status.js';
+import { isSpaceUnknown, reportSpace } from './space-status.js';
 import { withUnusableSpace } from './unusable-space.js';
 
 export interface ReportOptions {
@@ -168,6 +168,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     usable_bytes: capacity.usableBytes,
     used_bytes: status.usedBytes,
     free_bytes: capacity.availableBytes,
+    ...(isSpaceUnknown(disks, capacity.usableBytes) && { space_unknown: true }),
     space: await reportSpace(pool.namespace, capacity),
     compression: compressionReport(pool.settings.compressionLevel, counted?.totals),
     dedup: await reportDedup(pool),
@@ -384,7 +385,8 @@ function diskReport(each: ProbedMember, endangered: boolean, counted: CountedCon
     voter: member.voter,
     size_bytes: capacity?.totalBytes ?? 0,
     used_bytes: usedBytes,
-    free_bytes: capacity?.freeBytes ?? 0,
+    free_bytes: capacity?.nominal === 'full' ? 0 : (capacity?.freeBytes ?? 0),
+    ...(capacity?.nominal !== undefined && { size_unknown: true }),
     free_inodes: fileSystem?.freeInodes ?? null,
     shards: content?.shards ?? null,
     shard_bytes: content?.bytes ?? null,

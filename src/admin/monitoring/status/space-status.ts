@@ -5,6 +5,7 @@
 import type { PoolNamespace } from '../../../engine/filesystem/pool-namespace.js';
 import type { SpaceFigures } from '../../../engine/namespace/content/space.js';
 import type { SpaceReport } from '../api/space-report.js';
+import type { DiskReport } from '../api/status-report.js';
 
 export async function reportSpace(
   { space, meter }: Pick<PoolNamespace, 'space' | 'meter'>,
@@ -23,4 +24,11 @@ export async function reportSpace(
     other_bytes: Math.max(0, capacity.usableBytes - knownBytes),
     measuring: !(await meter.isCurrent()),
   };
+}
+
+/** A store of unknown size does not matter while the other disks set the limit. */
+export function isSpaceUnknown(disks: readonly DiskReport[], usableBytes: number): boolean {
+  const data = disks.filter(({ role }) => role === 'data');
+  const knownBytes = data.reduce((sum, each) => sum + (each.size_unknown === true ? 0 : each.size_bytes), 0);
+  return data.some((each) => each.size_unknown === true && usableBytes > Math.max(knownBytes, each.size_bytes / 2));
 }

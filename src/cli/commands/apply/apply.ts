@@ -8,7 +8,7 @@ import { applyConfig } from './apply-config.js';
 import { readConfig } from './config-file.js';
 
 export const apply = remoteCommand('apply', 'set up buckets, users, policies and schedules as a YAML file describes', {
-  span: 'defines',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '<FILE>': 'the YAML file; - is standard input',

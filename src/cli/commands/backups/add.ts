@@ -83,7 +83,7 @@ async function warnOfPartitions({ folders, output, pool, remote }: Session): Pro
 }
 
 export const add = remoteCommand('add', "define a backup to a directory, an S3 store or another machine's pool", {
-  span: 'defines',
+  clusterName: 'whole',
   takes: {
     '<POOL>': 'the pool',
     '<BACKUP>': 'a name for the backup',

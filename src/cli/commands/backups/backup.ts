@@ -1,10 +1,12 @@
 /** `ostraka backup`: runs, checks and removes backups, and promotes mirrors. */
+import type { Client, ControlRequest } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import type { RunResult } from '../../../copies/backup/results.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
-import { noun, remoteCommand } from '../../shared/command.js';
+import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { needsConfirmation } from '../../shared/parameters.js';
@@ -41,7 +43,7 @@ function reportGaps(output: Output, pool: string, { incomplete, absent_paths: ab
 }
 
 const run = remoteCommand('run', 'run a backup now', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...BACKUP,
     '--force': "over ssh, replace the other directory's own files or changes; a snapshot there keeps them",
@@ -52,11 +54,19 @@ interrupted, the next run continues where it stopped. It then verifies the copy,
 reads a share of the backup back, and sends again what is missing. The exit code
 is 10 if the copy lacks files, which the command names.`,
   examples: ['photos vault'],
-}).action(async ({ output, pool, open }, { backup: name, force = false }) => {
-  const { ran } = await open(async (client) => {
-    await client.request({ verb: 'backup-run', name, force });
-    return outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
-  });
+}).action((session, { backup: name, force = false }) => {
+  const request = { verb: 'backup-run', name, force } as const;
+  return forPartitions(session, request, (own, client) => showRun(own, client, request));
+});
+
+async function showRun(
+  { output, pool }: Session,
+  client: Client,
+  request: ControlRequest<'backup-run'>,
+): Promise<void> {
+  const { name } = request;
+  await client.request(request);
+  const { ran } = await outcomeOf(client, progressBar(output)).catch(refusesTransfer(['ESTALE', 'EXDEV']));
   const result = must(ran, 'a finished backup has a result');
   const {
     at,
@@ -77,12 +87,10 @@ is 10 if the copy lacks files, which the command names.`,
   output.line(`Backup "${name}" has the state of ${formatTime(at)}: ${details.join(', ')}.`);
   reportGaps(output, pool, result);
   output.result({ pool, name, ...result });
-  // `runInPartitions` repeats the run if the partitions had different bucket maps.
-  return result.bucket_map;
-});
+}
 
 const check = remoteCommand('check', 'prove that a backup restores', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...BACKUP,
     '--latest': 'in a repository, check only the newest point',
@@ -94,11 +102,19 @@ and repairs what parity and second copies allow. Over ssh, the other machine
 reads its newest state completely. The exit code is 7 if something would not
 restore. The status then shows that, and the next run sends the data again.`,
   examples: ['photos cloud'],
-}).action(async ({ output, pool, open }, { backup: name, latest = false, quick = false }) => {
-  const { checked } = await open(async (client) => {
-    await client.request({ verb: 'backup-check', name, latest, quick });
-    return outcomeOf(client, progressBar(output));
-  });
+}).action((session, { backup: name, latest = false, quick = false }) => {
+  const request = { verb: 'backup-check', name, latest, quick } as const;
+  return forPartitions(session, request, (own, client) => showCheck(own, client, request));
+});
+
+async function showCheck(
+  { output, pool }: Session,
+  client: Client,
+  request: ControlRequest<'backup-check'>,
+): Promise<void> {
+  const { name, quick } = request;
+  await client.request(request);
+  const { checked } = await outcomeOf(client, progressBar(output));
   const {
     points,
     read_bytes: bytes,
@@ -120,10 +136,10 @@ restore. The status then shows that, and the next run sends the data again.`,
   );
   output.result({ pool, name, ...checked });
   if (problems.length > 0) process.exitCode = exitCodes.found.code;
-});
+}
 
 const forget = remoteCommand('forget', "remove points in time from a backup's repository", {
-  span: 'single',
+  clusterName: 'refused',
   takes: {
     ...BACKUP,
     '[POINT...]': 'points as "ostraka backup list" names them',
@@ -153,7 +169,7 @@ intact point of the same pool holds its directories, with no other exclusions.`,
 );
 
 const confirm = remoteCommand('confirm', 'let points and snapshots expire again after most files have changed', {
-  span: 'each',
+  clusterName: 'whole',
   takes: BACKUP,
   help: `
 If most files vanish or change between two runs, the backup raises an alert. Its
@@ -161,17 +177,21 @@ points, and the pool's snapshots from before, then do not expire. Restore what
 you miss, and run the backup, before you confirm. Otherwise the return of the
 files raises another alert.`,
   examples: ['photos cloud'],
-}).action(async ({ output, ask }, { backup: name }) => {
-  const { confirmed } = await ask({ verb: 'backup-confirm', name });
-  output.line(
-    confirmed
-      ? `The change is confirmed. The next run of backup "${name}" lets its points expire again.`
-      : `Backup "${name}" has no change to confirm.`,
-  );
+}).action((session, { backup: name }) => {
+  const request = { verb: 'backup-confirm', name } as const;
+  return forPartitions(session, request, async ({ output, pool }, client) => {
+    const { confirmed } = await client.request(request);
+    output.result({ pool, name, confirmed });
+    output.line(
+      confirmed
+        ? `The change is confirmed. The next run of backup "${name}" lets its points expire again.`
+        : `Backup "${name}" has no change to confirm.`,
+    );
+  });
 });
 
 const remove = remoteCommand('remove', 'stop making a backup, and keep what its destination has', {
-  span: 'defines',
+  clusterName: 'whole',
   takes: { ...BACKUP, '--keep-snapshots': "keep the backup's snapshot in this pool, as the base of later transfers" },
   examples: ['photos vault'],
 }).action(async ({ output, ask }, { backup: name, keepSnapshots = false }) => {
@@ -181,7 +201,7 @@ const remove = remoteCommand('remove', 'stop making a backup, and keep what its 
 });
 
 const promote = remoteCommand('promote', 'make a received copy writable', {
-  span: 'named',
+  clusterName: 'first',
   takes: { '<POOL>': 'the pool', '<DIR>': 'the mirror' },
   help: `
 The source's backups to this directory fail from then on. To send its changes

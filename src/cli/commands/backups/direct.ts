@@ -3,13 +3,16 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
 import type { BackupReader } from '../../../copies/backup/browse/backup-reader.js';
+import type { OpenPart } from '../../../copies/backup/choose-parts.js';
 import type { DestinationAccess } from '../../../copies/backup/definitions.js';
 import type { DestinationOptions } from '../../../copies/backup/destination.js';
 import { Meter } from '../../../copies/backup/meter.js';
 import { normaliseDestination, openDestination } from '../../../copies/backup/open-destination.js';
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { partAddress } from '../../../copies/backup/transfer/part-address.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { Session } from '../../shared/command.js';
+import { exitCodes } from '../../shared/exit-codes.js';
 import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
 import { progressBar } from './transfers.js';
 
@@ -50,6 +53,22 @@ export async function accessTo(
     return refuse('EACCES', asOperatingError(thrown).message, `Use sudo, or have root let you read ${address}.`);
   });
   return { address: found.address, credentials, key: await unlock(session, found.header, file) };
+}
+
+/** Names what a restore from the backup of a cluster would lack, and sets the exit code. */
+export async function checkAllPartitions({ output }: Session, access: DestinationAccess, whole: string): Promise<void> {
+  const { chooseParts, pointsOfPart } = await import('../../../copies/backup/choose-parts.js');
+  const open: OpenPart = (partition) =>
+    openDestination({ ...access, address: partAddress(whole, partition) }, directOptions());
+  const newest = (await pointsOfPart(open, 0)).at(-1);
+  if (newest === undefined) return;
+  const choosing = chooseParts(open, 0, { source: newest.pool ?? undefined });
+  const flaws = await choosing.then(
+    ({ lacking }) => lacking.map((what) => `it lacks ${what.slice(1, -1)}`),
+    (thrown: unknown) => [asOperatingError(thrown).message],
+  );
+  output.warnings(flaws.map((flaw) => `the newest state of the cluster does not restore whole: ${flaw}.`));
+  if (flaws.length > 0) process.exitCode = exitCodes.incomplete.code;
 }
 
 interface Source {

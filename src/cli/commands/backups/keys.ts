@@ -6,13 +6,14 @@ import { normaliseDestination } from '../../../copies/backup/open-destination.js
 import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
+import { checkAllPartitions } from './direct.js';
 import { withKeyFile } from './key-file.js';
 import { KEY_FILE, ownCredentials, unlock } from './places.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey } from './warnings.js';
 
 export const changeKey = remoteCommand('change-key', 'replace the key or passphrase of a backup', {
-  span: 'defines',
+  clusterName: 'whole',
   takes: {
     '<POOL>': 'the pool',
     '<BACKUP>': 'the backup',
@@ -55,7 +56,7 @@ export const testKey = command('test-key', 'test whether a key opens a backup, a
     ...KEY_FILE,
   },
   help: `
-The command needs no pool, and reads only the backup's header. Compare the
+The command needs no pool, and reads no file's data. Compare the
 fingerprint with that on the recovery sheet.`,
   examples: ['--from /mnt/usb/nas --backup-key-file key'],
 }).action(async (session, { from: address, backupKeyFile: file }) => {
@@ -70,5 +71,7 @@ fingerprint with that on the recovery sheet.`,
   const currentFingerprint = current === undefined ? null : slotFingerprint(current);
   session.output.line(`The key opens the backup. Its fingerprint is ${fingerprint}.`);
   warnOfReplacedKey(session, key, currentFingerprint);
+  if (found.address !== address)
+    await checkAllPartitions(session, { ...found, credentials: options.credentials, key }, address);
   session.output.result({ address, key_fingerprint: fingerprint, is_current: fingerprint === currentFingerprint });
 });

@@ -8,9 +8,10 @@ import { isAtRisk } from '../../../copies/backup/damage-text.js';
 import { normaliseDestination, withDestination } from '../../../copies/backup/open-destination.js';
 import type { PointReport } from '../../../copies/backup/results.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
-import type { Cell } from '../../shared/output.js';
+import { forPartitions, type Show } from '../../shared/each-partition.js';
+import type { Cell, Output } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
-import { accessTo, directOptions } from './direct.js';
+import { accessTo, checkAllPartitions, directOptions } from './direct.js';
 import { KEY_FILE, warnOfUnreadKey } from './places.js';
 
 function stateOf(backup: BackupReport): string {
@@ -82,6 +83,7 @@ async function pointsAt(session: Session, address: string, file: string | undefi
       'This is the backup of a cluster, and these are the points of partition 0. ' +
         'For another, add /partition-N to the path of the address.',
     );
+    await checkAllPartitions(session, found, address);
   }
   return withDestination(found, directOptions(), async (destination) => {
     for (const point of (await destination.unreadablePoints?.()) ?? []) {
@@ -96,12 +98,8 @@ function noteOf({ damaged, unconfirmed_since: since }: Partial<PointReport>): Ce
   return since === undefined ? null : 'most files changed';
 }
 
-function pointsOf(session: Session, name: string): Promise<PointReport[]> {
-  return session.read((client) => allItems(0, (from) => client.request({ verb: 'backup-points', name, from })));
-}
-
 export const list = remoteCommand('list', "list a pool's backups and mirrors, or the points in time of one backup", {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     '[NAME]': 'the pool',
     '[BACKUP]': "list the points at this backup's destination",
@@ -118,11 +116,20 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
   if (from === undefined && pool === '') session.usage('give a pool, or an address with --from');
   if (from !== undefined && name !== undefined) session.usage('give either a backup or --from');
   if (from === undefined) warnOfUnreadKey(session, file);
-  let points: PointReport[];
-  if (from !== undefined) points = await pointsAt(session, from, file);
-  else if (name !== undefined) points = await pointsOf(session, name);
-  else return printCopies(session, await session.ask({ verb: 'backup-list' }));
+  if (from !== undefined) return printPoints(output, await pointsAt(session, from, file));
+  const showCopies: Show = async (own, client) => {
+    const copies = await client.request({ verb: 'backup-list' });
+    own.output.result({ pool: own.pool, ...copies });
+    printCopies(own, copies);
+  };
+  if (name === undefined) return forPartitions(session, { verb: 'backup-list' }, showCopies, { quiet: true });
+  const request = { verb: 'backup-points', name, from: 0 } as const;
+  const showPoints: Show = async (own, client) =>
+    printPoints(own.output, await allItems(0, (skipped) => client.request({ ...request, from: skipped })));
+  return forPartitions(session, request, showPoints, { quiet: true });
+});
 
+function printPoints(output: Output, points: readonly PointReport[]): void {
   const row = ({ point, at, files, bytes, added_bytes: added, pool: source, paths, ...flaws }: PointReport): Cell[] => [
     point,
     formatTime(at),
@@ -133,11 +140,11 @@ export const list = remoteCommand('list', "list a pool's backups and mirrors, or
     paths?.join(', '),
     noteOf(flaws),
   ];
-  return output.list(
+  output.list(
     points,
     'The destination has no point in time.',
     ['POINT', 'STATE OF', 'FILES', 'SIZE', 'ADDED', 'SOURCE', 'PATH', 'NOTE'],
     row,
     [2, 3, 4],
   );
-});
+}

@@ -33,7 +33,7 @@ export const POINT_PATHS = {
 } as const;
 
 export const restore = remoteCommand('restore', 'restore a point in time into a new directory of a pool', {
-  span: 'named',
+  clusterName: 'first',
   takes: {
     '<POOL>': 'the pool that gets the files',
     '--from <ADDRESS>': {

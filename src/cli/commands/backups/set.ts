@@ -10,7 +10,7 @@ import { BACKUP_OPTIONS } from './options.js';
 import { existingPaths, NEW_CREDENTIALS, newCredentials, parseLimit, refuseMountpoint } from './places.js';
 
 export const set = remoteCommand('set', 'change some options of a backup, and keep the others', {
-  span: 'defines',
+  clusterName: 'whole',
   takes: {
     '<POOL>': 'the pool',
     '<BACKUP>': 'the backup',

@@ -19,7 +19,7 @@ import { exchange, progressBar, reportIncomplete } from './transfers.js';
 const STREAM_FAULTS = ['ESTALE', 'EXDEV', 'EBADMSG', 'ENODATA'];
 
 export const send = command('send', 'write a snapshot, or what changed between two, as a stream', {
-  span: 'single',
+  clusterName: 'refused',
   takes: {
     '<POOL>': 'the pool',
     '[SNAPSHOT]': 'the snapshot to send; without one, a read-only or full pool sends its present files',
@@ -71,7 +71,7 @@ function needInput({ keyFile }: Session, hint: string): void {
 }
 
 export const receive = command('receive', 'apply a stream to a read-only copy in a pool', {
-  span: 'named',
+  clusterName: 'first',
   takes: {
     '<POOL>': 'the pool',
     '--into <DIR>': { about: 'the directory of the copy; it is made if it is missing', required: true },
@@ -134,7 +134,7 @@ truncated, altered, out of order or from another tree.`,
 });
 
 export const serve = command('serve', "answer another machine's backup; ssh runs this", {
-  span: 'named',
+  clusterName: 'first',
   takes: {
     '<POOL>': 'the pool',
     '--into <DIR>': 'confine the source to this directory',

@@ -16,6 +16,7 @@ import { partitionsOf, readRegistry, type Registry } from '../../../cluster/regi
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
 import { checkCode, defaultCode } from '../../../pool/config/code.js';
+import { storePool } from '../../../pool/config/partition-name.js';
 import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
 import {
   checkCertificate,
@@ -24,10 +25,10 @@ import {
   formatListen,
   isExposed,
 } from '../../../pool/config/s3-settings.js';
-import { findHost, knownHosts, storePool, type Host } from '../../../cluster/hosts/host.js';
+import { findHost, type Host, knownHosts } from '../../../cluster/hosts/host.js';
 import { parseStoreDisks, checkZone } from '../../../pool/members/store-disks.js';
 import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
-import { firstSecrets, printRecoveryKey, REMEMBER_HELP, pathToRemember } from '../../keys/read-secret.js';
+import { firstSecrets, pathToRemember, printRecoveryKey } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
@@ -48,6 +49,8 @@ import {
   type FoundCluster,
 } from './etcd-options.js';
 import { etcdCommands } from './etcd.js';
+import { address } from './host-address.js';
+import { BOOT_KEY_OPTIONS } from './host-keys.js';
 import { start, stop, stopHost } from './host-service.js';
 import { create, invite, joinInvited, retire, STORE_OPTIONS } from './hosts.js';
 import {
@@ -109,12 +112,13 @@ Example:
   }
 
   const recoveryKey = newRecoveryKey(systemRandom);
-  const secrets = given.encrypt ? () => firstSecrets(context, recoveryKey, []) : undefined;
+  const { newEncryption } = await import('../../../cluster/node/partition/create-partition.js');
+  const encryption = given.encrypt ? () => firstSecrets(context, recoveryKey, []).then(newEncryption) : undefined;
   const { createCluster } = await import('../../../cluster/node/membership.js');
   const progress = (done: number): void =>
     output.progress('Creating', { fraction: done / partitions, details: [`${done} of ${partitions} partitions`] });
   const found = await withEtcd({ name, etcd }, (kv) =>
-    createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }),
+    createCluster(kv, { name, partitions, leaseSeconds, code, disks, encryption, progress }),
   );
   const warnings = [...etcdWarnings(etcd), ...found];
   const placed = disks.map(({ address, zone }) => ({ directory: address, zone, fileSystem: undefined }));
@@ -129,7 +133,7 @@ Example:
   const keyFile =
     given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
   output.line(`On each machine, run: ostraka cluster join ${name} ${formatEtcdOptions(etcd)}${keyFile}`);
-  if (secrets !== undefined) printRecoveryKey(output, recoveryKey);
+  if (given.encrypt) printRecoveryKey(output, recoveryKey);
   const stores = disks.map(({ address, zone }) => ({ address, zone: zone ?? null }));
   output.result({
     name,
@@ -156,20 +160,20 @@ const join = command('join', 'make this machine a node of a cluster, and start i
     ...NODE_OPTIONS,
     '--invite-file <FILE>': {
       about: 'join as a host, with the invitation in this file; - means standard input',
-      conflicts: ['etcd', 'peerListen', 'zone', 'start', 'rememberKeyFile'],
+      conflicts: ['etcd', 'peerListen', 'start'],
     },
     ...STORE_OPTIONS,
     '--replace <HOST>': 'with an invitation: take the place of this dead host, and rebuild its data',
     '--force': { about: 'replace a store although it may have the only copy of some data', conflicts: ['etcd'] },
-    '--zone <LABEL>': 'the zone in which the machine stands',
-    '--remember-key-file': REMEMBER_HELP,
+    ...BOOT_KEY_OPTIONS,
     '--no-start': 'do not start the node',
     ...etcdOptions("the client URLs of an existing etcd's members"),
   },
   help: `
 With an invitation, the machine becomes a host of a cluster that "cluster
 create" has made. It needs --advertise and --disk, and runs a store, a node and,
-if needed, a member of etcd. If the command is interrupted, repeat it.
+if needed, a member of etcd. If the command is interrupted, repeat it. A machine
+that has the disks of a host, as after a new installation, becomes that host.
 
 With --etcd, it runs only a node, in the background until "ostraka stop NAME",
 and "ostraka serve NAME" starts it again. To run it as a service, join with
@@ -189,8 +193,8 @@ Example:
     }
     const existing = etcdSettingsOf(given);
     if (given.inviteFile !== undefined) return joinInvited(context, given.inviteFile, { ...given, advertise });
-    if ((given.disk ?? given.diskCode ?? given.replace) !== undefined) {
-      usage('--disk, --disk-code and --replace need --invite-file');
+    if ((given.disk ?? given.diskCode ?? given.replace ?? given.credential) !== undefined) {
+      usage('--disk, --disk-code, --replace and --credential need --invite-file');
     }
 
     const etcd = must(existing, '--etcd is given');
@@ -395,7 +399,7 @@ async function forget(
   await recordSuccess(context, cluster, 'cluster-leave', { node: name });
   const { forgetCluster } = await import('../../../cluster/node/membership.js');
   await forgetCluster(folders, cluster, !isRemoved);
-  const { forgetHost } = await import('../../../cluster/hosts/set-up.js');
+  const { forgetHost } = await import('../../../cluster/hosts/preparation.js');
   await forgetHost(host);
 
   if (!isRemoved) {
@@ -494,4 +498,19 @@ Example:
   ostraka cluster create big --advertise h1 --disk /mnt/{a,b,c} --hosts 3
   ostraka cluster join big --invite-file FILE --advertise h2 --disk /mnt/{a,b,c}
   ostraka cluster status big`,
-}).of([create, invite, join, status, start, stop, retire, init, move, scope, partitionCommands, etcdCommands, leave]);
+}).of([
+  create,
+  invite,
+  join,
+  status,
+  start,
+  stop,
+  address,
+  retire,
+  init,
+  move,
+  scope,
+  partitionCommands,
+  etcdCommands,
+  leave,
+]);

@@ -7,12 +7,14 @@ import { join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
+import type { ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import type { Connection } from '../../../cluster/hosts/connection.js';
-import { knownHosts, logOf, readHost, refuseRemoved, storePool, type Host } from '../../../cluster/hosts/host.js';
+import { type Host, knownHosts, logOf, readHost, refuseRemoved } from '../../../cluster/hosts/host.js';
 import { STALLED_MS } from '../../../cluster/hosts/limits.js';
 import { findProcess, signalProcess, startProcess, stopProcess } from '../../../cluster/hosts/processes.js';
+import { storePool } from '../../../pool/config/partition-name.js';
 import { unitFolder, isManaged } from '../../../pool/config/units.js';
 import { KEEPER } from '../../../pool/process/launch.js';
 import { serviceManagerOf } from '../../../pool/process/service-manager.js';
@@ -22,6 +24,15 @@ import { hostUnit, hostUnitName } from '../mounting/service-units.js';
 import { ownCommand, replaceFile } from '../mounting/system.js';
 import { systemctl } from '../mounting/service-control.js';
 import { unitOptions } from '../mounting/systemd.js';
+import {
+  BOOT_KEY_OPTIONS,
+  type BootKey,
+  bootKeyOf,
+  passKeys,
+  storeBootKey,
+  unlockCluster,
+  unlockHost,
+} from './host-keys.js';
 
 const POLL_MS = 100;
 
@@ -40,8 +51,17 @@ export async function startHost(context: Context, host: Host): Promise<boolean> 
   const isService = await usesSystemd();
   if (running !== undefined) signalProcess(running, 'SIGUSR2');
   if (isService) {
-    const options = await unitOptions(context, storePool(host.cluster), undefined, { options: [], scrub: 'off' });
-    await replaceFile(unitPath(host), hostUnit(host.cluster, { ...options, command: supervisorCommand(host) }), 0o644);
+    // The key is that of the cluster. The store has none.
+    const options = await unitOptions({ ...context, keyFile: undefined }, storePool(host.cluster), undefined, {
+      options: [],
+      scrub: 'off',
+    });
+    const key = host.credential === undefined ? undefined : { credential: host.credential };
+    await replaceFile(
+      unitPath(host),
+      hostUnit(host.cluster, { ...options, key, command: supervisorCommand(host) }),
+      0o644,
+    );
     await systemctl(['daemon-reload']);
     await systemctl(['enable', '--now', hostUnitName(host.cluster)]);
   } else if (running === undefined) {
@@ -84,18 +104,46 @@ export async function withConnection<T>(
   });
 }
 
+/** Unlocks a host that has been started, and waits until it serves. */
+export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): Promise<void> {
+  return withConnection(context, host, async (connection) => {
+    // A cluster that lacks hosts has no registry and no nodes yet.
+    const registry = await connection.patiently(() => findRegistry(connection.kv));
+    const hasNewKey = (bootKey.keyFile ?? bootKey.credential) !== undefined;
+    const isGiven = hasNewKey || context.keyFile !== undefined;
+    const { awaitServices } = await import('../../../cluster/hosts/readiness.js');
+    const { isRunning } = await import('../../../cluster/hosts/pools.js');
+    const isLocked = (await knownHosts(host))?.encrypted === true && !(await isRunning(host, host.cluster));
+    if (isGiven || isLocked) {
+      const encryption = await unlockCluster(context, connection, hasNewKey ? { ...host, ...bootKey } : host);
+      const keyed = await storeBootKey(host, bootKey);
+      // The unit names the credential.
+      const isService = await startHost(context, keyed);
+      context.output.warnings(await passKeys(keyed, encryption, isService));
+    }
+    await awaitServices(connection, { withNodes: registry !== undefined, ignoresEtcd: true });
+  });
+}
+
 export const start = command('start', "start this host's etcd, store and node", {
   takes: {
     '<NAME>': 'the cluster',
     '--no-wait': 'do not wait until the cluster serves',
     '--new-etcd': 'etcd is lost for good: start an empty one, for "ostraka recover"',
+    ...BOOT_KEY_OPTIONS,
   },
   help: `
 This is for a host that "cluster create" or an invitation has set up. Under
 systemd, it starts at boot without this command. The cluster serves once most
-of its hosts run.`,
+of its hosts run.
+
+An encrypted cluster needs its key on every host. The command asks for the
+passphrase, unless it gets a key file or the host remembers one.`,
   examples: ['big'],
-}).action(async ({ context, folders, output, pool }, { wait = true, newEtcd }) => {
+}).action(async ({ context, folders, output, pool }, { wait = true, newEtcd, ...given }) => {
+  if (!wait && (context.keyFile ?? given.credential ?? given.rememberKeyFile) !== undefined) {
+    refuse('EINVAL', 'a key is verified in etcd, so it cannot be combined with --no-wait');
+  }
   const host = await readHost(folders, pool);
   const known = await knownHosts(host);
   refuseRemoved(host, known);
@@ -108,19 +156,10 @@ of its hosts run.`,
       return refoundEtcd(connection, known);
     });
   }
+  const disks = known?.hosts.find(({ id }) => id === host.id)?.disks ?? [];
+  const bootKey = await bootKeyOf(context, given, disks);
   await startHost(context, host);
-  if (wait) {
-    await withConnection(context, host, async (connection) => {
-      let withNodes = false;
-      // This waits only until etcd answers. A cluster that lacks hosts has no registry and no nodes yet.
-      await connection.until(async () => {
-        const registry = await findRegistry(connection.kv);
-        withNodes = registry !== undefined;
-      });
-      const { awaitServices } = await import('../../../cluster/hosts/readiness.js');
-      await awaitServices(connection, { withNodes, ignoresEtcd: true });
-    });
-  }
+  if (wait) await awaitHost(context, await readHost(folders, pool), bootKey);
   output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);
   output.result({ name: pool, host: host.name });
 });
@@ -143,7 +182,7 @@ export const clusterHost = command(
     takes: { '<ID>': "the host's id, by which other commands know this process", '<NAME>': 'the cluster' },
     examples: ['ID big'],
   },
-).action(async ({ folders, pool }, { id }) => {
+).action(async ({ context, folders, pool }, { id }) => {
   const host = await readHost(folders, pool);
   if (host.id !== id) refuse('EINVAL', 'this host has another id', `Run: ostraka cluster start ${pool}`);
   const [{ superviseHost }, { stderrLog }] = await Promise.all([
@@ -152,5 +191,7 @@ export const clusterHost = command(
   ]);
   const ready = () =>
     serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
-  await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), ready);
+  // systemd has decrypted the credential for this process.
+  const unlock = (slots: ClusterSlots) => unlockHost(context, { ...host, credential: undefined }, slots);
+  await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), unlock, ready);
 });

@@ -4,32 +4,37 @@
  */
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
+import type { Client } from '../../../admin/operations.js';
+import { systemRandom } from '../../../base/async/clock.js';
+import { newRecoveryKey } from '../../../base/crypto/recovery-key.js';
+import { Secret } from '../../../base/crypto/secret.js';
 import { refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
-import { activeHosts } from '../../../cluster/registry/hosts.js';
+import type { WantedHost } from '../../../cluster/hosts/preparation.js';
+import type { ClusterEncryption } from '../../../cluster/node/partition/create-partition.js';
+import { activeHosts, presentHosts } from '../../../cluster/registry/hosts.js';
 import { checkCode, defaultCode } from '../../../pool/config/code.js';
+import { storePool } from '../../../pool/config/partition-name.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
-import {
-  checkCertificate,
-  DEFAULT_LISTEN,
-  formatListen,
-  isExposed,
-  parseListen,
-} from '../../../pool/config/s3-settings.js';
+import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed } from '../../../pool/config/s3-settings.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
-import { invite as issueInvitation, parseInvitation } from '../../../cluster/hosts/admission.js';
-import { PORT_OFFSETS, readHost, storePool, updateFile } from '../../../cluster/hosts/host.js';
+import { type Invitation, invite as issueInvitation, parseInvitation } from '../../../cluster/hosts/admission.js';
+import { findHost, type Host, isSamePlace, knownHosts, readHost, updateFile } from '../../../cluster/hosts/host.js';
 import { HOSTS_MIN, MEMBERS_MAX } from '../../../cluster/hosts/limits.js';
-import type { WantedHost } from '../../../cluster/hosts/set-up.js';
-import { readPassword } from '../../keys/read-secret.js';
+import { checkZone } from '../../../pool/members/store-disks.js';
+import { firstSecrets, printRecoveryKey, readPassword } from '../../keys/read-secret.js';
 import { recordSuccess } from '../../shared/audited.js';
 import { command, type Session } from '../../shared/command.js';
-import { invalid, parseSeconds, type Given } from '../../shared/parameters.js';
+import { type Given, parseSeconds } from '../../shared/parameters.js';
 import { formatTime, nowSeconds } from '../../shared/values.js';
+import { withPool } from '../../shared/with-pool.js';
+import { decryptCredential } from '../mounting/boot-keys.js';
 import { listeningOf } from '../s3/server-options.js';
+import { hostPlace, moveHosts } from './host-address.js';
+import { BOOT_KEY_OPTIONS, type BootKey, bootKeyOf, passKeys, storeBootKey, unlockCluster } from './host-keys.js';
 import { startHost, withConnection } from './host-service.js';
 import { inRange, LEASE_OPTION, leaseSecondsOf, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
 import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
@@ -44,7 +49,7 @@ export const STORE_OPTIONS = {
   },
 } as const;
 
-type HostOptions = Given<typeof NODE_OPTIONS & typeof STORE_OPTIONS> & {
+type HostOptions = Given<typeof NODE_OPTIONS & typeof STORE_OPTIONS & typeof BOOT_KEY_OPTIONS> & {
   readonly advertise: ReturnType<typeof parseAdvertised> | undefined;
 };
 
@@ -65,11 +70,8 @@ async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHo
     );
   }
 
-  // The address becomes a part of the host's certificate.
-  const { host, port } = parseListen(formatListen(advertise));
-  if (port + PORT_OFFSETS.etcdPeers > 65_535) {
-    invalid('--advertise', formatListen(advertise), 'A host needs five ports in a row.');
-  }
+  const { host, port } = hostPlace(advertise);
+  if (given.zone !== undefined) checkZone(given.zone);
   const name = given.node ?? defaultHostName(host);
   if (!isPoolName(name)) {
     refuse(
@@ -80,7 +82,17 @@ async function wantedHost(cluster: string, given: HostOptions): Promise<WantedHo
   }
   const s3 = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
   await checkCertificate(s3);
-  return { cluster, name, host, port, s3, disks: disk.map((each) => resolve(each)), diskCode };
+  return {
+    cluster,
+    name,
+    isNamed: given.node !== undefined,
+    zone: given.zone,
+    host,
+    port,
+    s3,
+    disks: disk.map((each) => resolve(each)),
+    diskCode,
+  };
 }
 
 function warningsOf({ s3 }: WantedHost, store: { readonly warnings: readonly string[] }): string[] {
@@ -117,14 +129,36 @@ export function describeProtection(
 }
 
 /** Returns the command line with which the next host joins. */
-function nextLine({ cluster, host, port, s3, disks }: WantedHost): string {
+function nextLine({ cluster, host, port, s3, disks, zone }: WantedHost, keyOptions: string): string {
   const advertise = port === PEER_PORT ? 'HOST' : `HOST:${port}`;
   let listen = '';
   if (s3.host === '0.0.0.0') listen = ` --listen :${s3.port}`;
   else if (s3.host === '::') listen = ` --listen [::]:${s3.port}`;
   const tls = s3.tls === undefined ? '' : ` --cert ${shellWord(s3.tls.cert)} --key ${shellWord(s3.tls.key)}`;
-  const options = `--advertise ${advertise}${listen}${tls} --disk ${disks.map(shellWord).join(' ')}`;
+  const zoneOption = zone === undefined ? '' : ' --zone ZONE';
+  const options = `--advertise ${advertise}${zoneOption}${listen}${tls}${keyOptions} --disk ${disks.map(shellWord).join(' ')}`;
   return `ssh ${host} ostraka cluster invite ${cluster} | ostraka cluster join ${cluster} --invite-file - ${options}`;
+}
+
+function keyOptionsOf({ keyFile, credential }: BootKey): string {
+  if (credential !== undefined) return ` --credential ${shellWord(credential)}`;
+  return keyFile === undefined ? ' --key-file FILE' : ` --key-file ${shellWord(keyFile)} --remember-key-file`;
+}
+
+async function firstKeys(
+  session: Session,
+  { credential }: BootKey,
+  recoveryKey: string,
+  disks: readonly string[],
+): Promise<ClusterEncryption> {
+  const { newEncryption } = await import('../../../cluster/node/partition/create-partition.js');
+  if (credential === undefined) return newEncryption(await firstSecrets(session, recoveryKey, disks));
+  const secret = await decryptCredential(session.pool, credential);
+  if (secret.length === 0) refuse('EINVAL', 'the credential is empty');
+  return newEncryption([
+    { kind: 'key-file', secret },
+    { kind: 'recovery', secret: new Secret(recoveryKey) },
+  ]);
 }
 
 export const create = command(
@@ -152,6 +186,9 @@ export const create = command(
       '--partitions <COUNT>': 'the number of partitions over which the buckets are spread (default: one for each host)',
       ...LEASE_OPTION,
       ...NODE_OPTIONS,
+      '--encrypt': 'encrypt everything that the cluster stores',
+      '--key-file <FILE>': 'with --encrypt: the file that holds the key or passphrase; - means standard input',
+      ...BOOT_KEY_OPTIONS,
     },
     help: `
 It makes the certificates, creates the pool NAME-store on the disks, starts
@@ -173,17 +210,40 @@ be installed. If the command is interrupted, repeat it.`,
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
   const wanted = await wantedHost(name, given);
   const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) };
-  const { prepareFounder, foundCluster } = await import('../../../cluster/hosts/set-up.js');
+  if (!given.encrypt && (given.keyFile ?? given.credential) !== undefined) {
+    refuse('EINVAL', 'a key needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
+  }
+  const bootKey = await bootKeyOf(context, given, []);
+  const recoveryKey = newRecoveryKey(systemRandom);
+  const fresh = given.encrypt ? await firstKeys(context, bootKey, recoveryKey, wanted.disks) : undefined;
+  const { prepareFounder } = await import('../../../cluster/hosts/preparation.js');
+  const { foundCluster } = await import('../../../cluster/hosts/set-up.js');
+  const { findSlots } = await import('../../../cluster/hosts/keys.js');
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
+  const warnings = warningsOf(wanted, store);
   const isService = await startHost(context, host);
-  await withConnection(context, host, (connection) => foundCluster(connection, plan, store));
+  const hasNewKeys = await withConnection(context, host, async (connection) => {
+    await foundCluster(connection, plan, store, fresh?.slots);
+    if (fresh === undefined) return false;
+    const slots = await connection.patiently(() => findSlots(connection));
+    const areNew = slots?.poolId === fresh.slots.poolId;
+    if (!areNew)
+      warnings.push(
+        'the cluster keeps the keys of the earlier attempt. If you lack its recovery key, add another with "ostraka encryption" once the cluster serves.',
+      );
+    const encryption = areNew ? fresh : await unlockCluster(context, connection, { ...host, ...bootKey });
+    const keyed = await storeBootKey(host, bootKey);
+    // The unit names the credential.
+    await startHost(context, keyed);
+    warnings.push(...(await passKeys(keyed, encryption, isService)));
+    return areNew;
+  });
   await recordSuccess(context, storePool(name), 'cluster-create', plan);
   const expires = nowSeconds() + INVITATION_SECONDS;
   const invitation = await issueInvitation(host, expires);
   await updateFile(host.files.invitation, `${invitation}\n`);
 
-  const warnings = warningsOf(wanted, store);
-  const next = nextLine(wanted);
+  const next = nextLine(wanted, given.encrypt ? keyOptionsOf(bootKey) : '');
   const { overhead, hostsMayFail, lines } = describeProtection(hosts, code, parseCode(store.code));
   output.warnings(warnings);
   output.line(`Cluster "${name}" has its first host, "${host.name}". It serves once it has ${hosts}.`);
@@ -193,6 +253,7 @@ be installed. If the command is interrupted, repeat it.`,
       `Without ssh, copy ${host.files.invitation} there before ${formatTime(expires)}, and give that file.`,
   );
   output.line(`  ${next}`);
+  if (hasNewKeys) printRecoveryKey(output, recoveryKey);
   output.result({
     name,
     host: host.name,
@@ -204,6 +265,7 @@ be installed. If the command is interrupted, repeat it.`,
     invite_file: host.files.invitation,
     expires,
     next,
+    recovery_key: hasNewKeys ? recoveryKey : undefined,
     service: isService,
     warnings,
   });
@@ -227,23 +289,54 @@ expires, and then controls the cluster.`,
   output.result({ name: pool, invitation, expires });
 });
 
+/** A machine that is a host already, or has the disks of one, keeps that identity at its new address. */
+async function prepareHost(session: Session, wanted: WantedHost, invitation: Invitation) {
+  const { folders, pool: cluster, title } = session;
+  const { checkSameCluster, prepareJoiner, resumeIdentity } = await import('../../../cluster/hosts/preparation.js');
+  const earlier = await findHost(folders, cluster);
+  const known = earlier && (await knownHosts(earlier));
+  if (earlier !== undefined) await checkSameCluster(earlier, invitation);
+  if (earlier !== undefined && known !== undefined && !isSamePlace(earlier, wanted)) {
+    const record = presentHosts(known).find(({ id }) => id === earlier.id);
+    const isMeant = !wanted.isNamed || wanted.name === earlier.name;
+    if (record !== undefined && isMeant) await moveHosts(session, earlier, known, new Map([[record, wanted]]));
+  }
+  const { host, store } = await prepareJoiner(folders, wanted, invitation);
+  if (host.isReturning !== true) return { host, store, isReturning: false };
+  const resume = (client: Client): Promise<Host> =>
+    withConnection(session, host, (connection) => resumeIdentity(connection, client, wanted));
+  const resumed = await withPool({ ...session, keyFile: undefined }, storePool(cluster), title, resume, {
+    quiet: true,
+  });
+  return { host: resumed, store, isReturning: true };
+}
+
 /** Does the work of `cluster join --invite-file`. */
 export async function joinInvited(
   session: Session,
   file: string,
   given: HostOptions & { readonly replace: string | undefined; readonly force: true | undefined },
 ): Promise<void> {
-  const { folders, output, pool: name } = session;
+  const { output, pool: name } = session;
   const wanted = await wantedHost(name, given);
+  if (file === '-' && session.keyFile === '-')
+    refuse('EINVAL', 'standard input cannot bring both the invitation and the key');
+  const bootKey = await bootKeyOf(session, given, wanted.disks);
   const invitation = parseInvitation(await readPassword(session, file, '--invite-file', 'once'), name);
-  const { prepareJoiner, enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
-  const { host, store } = await prepareJoiner(folders, wanted, invitation);
+  const { enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
+  const { host, store, isReturning } = await prepareHost(session, wanted, invitation);
   const warnings = warningsOf(wanted, store);
   const { isService, serves, list } = await withConnection(session, host, async (connection) => {
+    const encryption = await unlockCluster(session, connection, {
+      ...host,
+      credential: bootKey.credential ?? host.credential,
+    });
+    const keyed = await storeBootKey(host, bootKey);
     await enlist(connection, store, given.replace);
-    const isService = await startHost(session, host);
+    const isService = await startHost(session, keyed);
     const warn = (texts: readonly string[]) => warnings.push(...texts);
-    const serves = await completeJoin(connection, { warn, force: given.force === true });
+    warn(await passKeys(keyed, encryption, isService));
+    const serves = await completeJoin(connection, { warn, encryption, force: given.force === true });
     const { list } = await connection.hosts();
     return { isService, serves, list };
   });
@@ -252,17 +345,25 @@ export async function joinInvited(
     replaces: given.replace,
   });
   const hosts = activeHosts(list).length;
+  const predecessor = list.hosts.find(({ id }) => id === host.id)?.replaces;
+  const replaced = list.hosts.find(({ id, name }) => id === predecessor && name === given.replace);
+  if (given.replace !== undefined && replaced === undefined && !isReturning) {
+    warnings.push(
+      `this host keeps its store. For a new one, run "ostraka cluster stop ${name}" and "ostraka destroy ${storePool(name)}", and join again.`,
+    );
+  }
   const scheme = host.s3.tls ? 'https' : 'http';
   const endpoint = serves ? `${scheme}://${formatListen(host.s3)}` : null;
   output.warnings(warnings);
   output.line(`This machine is host "${host.name}" of cluster "${name}".`);
-  if (given.replace !== undefined) {
+  if (isReturning) output.line('It has taken its disks back, and heal rebuilds what they have missed.');
+  if (replaced !== undefined) {
     output.line(`It has replaced "${given.replace}", which is shut out.${serves ? ' Redundancy is back.' : ''}`);
   }
   output.line(
     serves
       ? `The cluster has ${hosts} hosts, and this one serves S3 at ${endpoint}`
-      : `The cluster waits for ${plural(list.plan.hosts - hosts, 'more host')}.`,
+      : `The cluster waits for ${plural(Math.max(1, list.plan.hosts - hosts), 'more host')}.`,
   );
   output.paragraph(bootNote(name, isService));
   output.result({
@@ -271,7 +372,7 @@ export async function joinInvited(
     started: true,
     endpoint,
     hosts,
-    replaced: given.replace ?? null,
+    replaced: replaced?.name ?? null,
     service: isService,
     warnings,
   });
@@ -282,16 +383,32 @@ export const retire = command('retire', "move a host's data to the other hosts, 
     '<NAME>': 'the cluster',
     '--host <LABEL>': { about: 'the host that goes', repetition: 'refused', required: true },
     '--dead': 'the host will not return, so rebuild its data from the others',
+    '--force': 'begin although the other hosts seem to lack the room',
+    '--cancel': { about: 'keep a host whose retirement has begun', conflicts: ['dead', 'force'] },
   },
   help: `
 Run this on a host that stays. It ends when the cluster has its full redundancy
 without that host, and can be repeated. At least three hosts must remain, and as
 many as the code has shards. Otherwise join a new host first, or replace a dead
-one with "cluster join --replace".`,
-  examples: ['big --host h2'],
-}).action(async ({ context, folders, output, pool }, { host: name, dead = false }) => {
-  const { retireHost } = await import('../../../cluster/hosts/removal.js');
-  await withConnection(context, await readHost(folders, pool), (connection) => retireHost(connection, name, dead));
+one with "cluster join --replace".
+
+The command refuses if the other hosts have no room for the data. If they fill
+up while a running host is emptied, it cancels the retirement.`,
+  examples: ['big --host h2', 'big --host h2 --cancel'],
+}).action(async ({ context, folders, output, pool }, { host: name, dead = false, force = false, cancel }) => {
+  const { cancelRetirement, retireHost } = await import('../../../cluster/hosts/removal.js');
+  const host = await readHost(folders, pool);
+  if (cancel) {
+    const cancelled = await withConnection(context, host, (connection) => cancelRetirement(connection, name));
+    await recordSuccess(context, pool, 'cluster-retire', { host: name, cancel });
+    output.line(
+      cancelled
+        ? `Host "${name}" stays in cluster "${pool}". To move data back to it, run: ostraka rebalance ${pool}`
+        : `Host "${name}" is not being retired.`,
+    );
+    return output.result({ name: pool, host: name, cancelled });
+  }
+  await withConnection(context, host, (connection) => retireHost(connection, name, { isDead: dead, force }));
   await recordSuccess(context, pool, 'cluster-retire', { host: name, dead });
   output.line(`Host "${name}" has left cluster "${pool}", and is shut out.`);
   if (!dead) {

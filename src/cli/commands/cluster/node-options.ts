@@ -16,6 +16,7 @@ type Address = ReturnType<typeof parseListen>;
 
 export const NODE_OPTIONS = {
   '--node <LABEL>': "the machine's name in the cluster (default: the advertised name, or with --etcd the host name)",
+  '--zone <LABEL>': 'the rack or site in which the machine stands; a whole zone may fail',
   '--listen <ADDRESS:PORT>': `where to serve S3 (default: ${DEFAULT_LISTEN})`,
   '--cert <FILE>': 'serve S3 over HTTPS with this certificate chain, in PEM',
   '--key <FILE>': "the certificate's private key, in PEM",
@@ -44,8 +45,8 @@ export function inRange(
 }
 
 /** @throws OperatingError EINVAL */
-export function parseAdvertised(advertise: string): Address {
-  const url = parseServerUrl(advertise, '--advertise', { scheme: 'https', port: PEER_PORT });
+export function parseAdvertised(advertise: string, option: string, port = PEER_PORT): Address {
+  const url = parseServerUrl(advertise, option, { scheme: 'https', port });
   const advertised = {
     host: url.hostname.replace(/^\[|\]$/g, ''),
     port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)),

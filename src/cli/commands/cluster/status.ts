@@ -1,5 +1,7 @@
 /** `ostraka cluster status`: shows etcd, the hosts, the nodes and the partitions. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
+import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
+import type { ClusterStatus } from '../../../admin/monitoring/api/whole-cluster.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
 import type {
   ClusterReport,
@@ -11,7 +13,6 @@ import { readClusterReport, readEtcdReports } from '../../../cluster/registry/re
 import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { findHost, knownHosts, refuseRemoved } from '../../../cluster/hosts/host.js';
-import { backupGaps } from '../../../admin/monitoring/api/backup-gaps.js';
 import type { PoolHealth, StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
@@ -20,7 +21,7 @@ import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord } from '../../shared/health.js';
 import type { Output } from '../../shared/output.js';
 import { formatSize, present } from '../../shared/values.js';
-import { withDaemon } from '../../shared/with-pool.js';
+import { askDaemon, withDaemon } from '../../shared/with-pool.js';
 import { etcdSettingsOf, withEtcd, KNOWN_ETCD, findCluster, type FoundCluster } from './etcd-options.js';
 
 export const status = remoteCommand('status', "show a cluster's disks, nodes, leaders, replicas and health", {
@@ -41,23 +42,25 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
   const reading = target ? readReport(output, target) : send({ verb: 'cluster-report' });
   const report = await reading.catch(failsCheck(check));
   const hasNode = remote !== undefined || target?.own !== undefined;
-  const answers = await Promise.all(report.partitions.map((each) => partitionHealth(context, report, each, hasNode)));
-  const gaps = backupGaps(
-    report.name,
-    answers.map(({ backups }) => backups),
+  const asking = hasNode ? askDaemon(context, report.name, { verb: 'status-all' }) : undefined;
+  const whole = await asking?.catch(
+    (thrown: unknown) =>
+      void output.warning(`the node has not judged the cluster: ${asOperatingError(thrown).message}`),
   );
-  const partitions = answers.map((each, at): PartitionHealth => {
-    const gap = gaps[at];
-    if (gap === undefined) return each;
-    const health = each.health === 'good' ? 'degraded' : each.health;
-    return { ...each, health, problems: [...each.problems, gap] };
-  });
-
+  const partitions = await Promise.all(
+    report.partitions.map((each) => partitionHealth(context, report, each, hasNode, whole)),
+  );
   print(output, report, partitions);
+  if (whole !== undefined) output.lines(clusterFigures(whole));
+  // A node of an earlier release leaves etcd out of its verdict, and the scope of a token may lack that verdict.
   const isSound = ({ health, problems }: HostReport): boolean => health === 'good' && problems.length === 0;
   const online = [...report.etcd, ...report.nodes].every((each) => each.online) && (report.hosts ?? []).every(isSound);
-  const healthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');
-  output.result({ ...report, partitions, healthy });
+  const seemsHealthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');
+  const healthy = seemsHealthy && (whole === undefined || whole.health === 'good');
+  if (seemsHealthy && whole !== undefined) {
+    for (const problem of clusterProblems(whole)) output.paragraph(output.colours.yellow(problem));
+  }
+  output.result({ ...report, partitions, space: whole?.space, zones_may_fail: whole?.zones_may_fail, healthy });
   if (check && !healthy) process.exitCode = exitCodes.found.code;
 });
 
@@ -74,6 +77,7 @@ async function partitionHealth(
   { halted }: ClusterReport,
   partition: PartitionReport,
   hasNode: boolean,
+  whole: ClusterStatus | undefined,
 ): Promise<PartitionHealth> {
   if (!partition.ready) return { ...partition, health: halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
 
@@ -81,8 +85,10 @@ async function partitionHealth(
   if (answer instanceof OperatingError) {
     return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
   }
-  const problems = answer?.problems.map(({ message }) => message) ?? [];
-  const { health = 'unknown', used_bytes = null, backups = null, replicas = null, targets = null } = answer ?? {};
+  const judged = whole?.partitions[partition.number];
+  const { health = 'unknown', problems: found = [] } = (judged?.error === null ? judged : answer) ?? {};
+  const problems = found.map(({ message }) => message);
+  const { used_bytes = null, backups = null, replicas = null, targets = null } = answer ?? {};
   return { ...partition, health, problems, used_bytes, backups, replicas, targets };
 }
 

@@ -2,15 +2,18 @@
  * What the commands with `--watch` share: they wait for all partitions of a cluster, and end with what the pool now
  * survives (I15).
  */
+import { fanOut } from '../../../admin/api/fan-out.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
+import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { partitionNames, siblingAddress } from '../../../pool/config/partition-name.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { storesOverlap } from '../../../data/disk/s3/address.js';
 import type { StatusReport, DiskReport } from '../../../admin/monitoring/api/status-report.js';
 import { survivalSentence } from '../../../admin/monitoring/api/survival-text.js';
+import type { Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { refuseFailed, requestJob, watchJob } from '../../shared/watch-job.js';
 import { withPool } from '../../shared/with-pool.js';
@@ -70,20 +73,22 @@ export async function finishInOtherPartitions(
   kind: 'heal' | 'drain',
   watch?: (client: Client, partition: number) => Promise<void>,
 ): Promise<void> {
-  let failure: OperatingError | undefined;
-  for (const { partition, name } of otherPartitions(own)) {
-    await withPool(context, name, kind, async (client) => {
+  const names = new Map(otherPartitions(own).map(({ partition, name }) => [partition, name]));
+  const finish = (partition: number): Promise<void> => {
+    const name = must(names.get(partition), 'it is one of the others');
+    return withPool(context, name, kind, async (client) => {
       context.output.note(`Waiting for the ${kind} of pool "${name}"…`);
       // A run that ended before the change proves nothing.
       await requestJob(client, kind, 'start');
       if (watch === undefined) refuseFailed(await watchJob(context.output, client, kind));
       else await watch(client, partition);
-    }).catch((thrown: unknown) => {
-      const { code, message, hint } = asOperatingError(thrown);
-      failure ??= new OperatingError(code, `pool "${name}": ${message}`, { hint });
     });
-  }
-  if (failure !== undefined) throw failure;
+  };
+  const { missing } = await fanOut({ partitions: () => [...names.keys()], order: 'in-turn' }, finish);
+  const [first] = missing;
+  if (first === undefined) return;
+  const [partition, { code, message, hint }] = first;
+  refuse(code, `pool "${names.get(partition)}": ${message}`, hint);
 }
 
 async function countedStatus({ output }: Context, client: Client): Promise<StatusReport> {
@@ -101,11 +106,12 @@ async function countedStatus({ output }: Context, client: Client): Promise<Statu
  * In a cluster, it also names each partition that survives less. It prints nothing for a token that may not read the
  * status.
  */
-export async function printSurvival(context: Context, client: Client): Promise<void> {
+export async function printSurvival(context: Context & Pick<Session, 'part'>, client: Client): Promise<void> {
   const { output } = context;
   const own = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
   if (own === undefined) return;
   output.line(survivalSentence(own));
+  if (context.part !== undefined) return;
   for (const { name: pool } of otherPartitions(own)) {
     const other = await withPool(context, pool, 'status', (each) => countedStatus(context, each)).catch(ignoreFailure);
     // A partition whose figure is unknown is always named.

@@ -12,13 +12,13 @@ import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { ProblemCode } from '../../../admin/monitoring/api/status-report.js';
 import type { CheckResult, FindingList } from '../../../pool/jobs/check-job.js';
 import type { AuditState } from '../../../metadata/quorum/api/audit.js';
-import { remoteCommand } from '../../shared/command.js';
+import { remoteCommand, type Session } from '../../shared/command.js';
+import { forPartitions, inEachPartition } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { printHealth } from '../../shared/health.js';
 import { typedPaths, type Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
-import { requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
-import type { Work } from '../../shared/with-pool.js';
+import { jobRequest, resultOf, watchJob } from '../../shared/watch-job.js';
 
 /**
  * Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself.
@@ -36,7 +36,7 @@ const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
 ]);
 
 export const check = remoteCommand('check', 'check the consistency of a pool, mounted or not (like fsck)', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '--repair': { about: 'repair the faults; the pool must not be mounted', local: true },
@@ -73,10 +73,11 @@ Exit codes:
 Example:
   ostraka check photos
   ostraka unmount photos && ostraka check photos --repair`,
-}).action(async ({ output, pool, open }, { repair, dryRun, data, quick }) => {
+}).action(async (session, { repair, dryRun, data, quick }) => {
   const repairs = repair === true && !dryRun;
-  const work: Work<number> = async (client) => {
-    await requestJob(client, 'check', 'start', { depth: depthOf({ data, quick }), repair: repairs, says: repairs });
+  const request = jobRequest('check', { options: { depth: depthOf({ data, quick }), repair: repairs, says: repairs } });
+  const examine = async ({ output, pool }: Session, client: Client): Promise<number> => {
+    await client.request(request);
     const printRepairs = repairs ? repairPrinter(client, output) : undefined;
     const result = resultOf(await watchJob(output, client, 'check', printRepairs));
 
@@ -101,7 +102,11 @@ Example:
     if (result.total === 0) return exitCodes.ok.code;
     return result.left === 0 ? exitCodes.repaired.code : exitCodes.found.code;
   };
-  process.exitCode = await open(work, { quiet: true, repairs });
+  const show = async (own: Session, client: Client): Promise<void> => {
+    process.exitCode = await examine(own, client);
+  };
+  if (!repairs) return forPartitions(session, request, show, { quiet: true });
+  return inEachPartition(session, (own) => own.open((client) => show(own, client), { quiet: true, repairs }));
 });
 
 type Finding = AnswerOf<'findings'>['findings'][number];

@@ -18,21 +18,23 @@ import type { ClassDescription } from '../../../admin/monitoring/api/class-repor
 import { jobReport } from '../../../admin/monitoring/api/status-report.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
+import { forPartitions, type Show } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, poolPath, onlyOne } from '../../shared/parameters.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 import { printClassTable, classFields } from '../reports.js';
 import {
-  lastRunText,
-  refuseFailed,
-  requestJob,
-  watchJob,
-  RATE,
-  PRIORITY,
-  paceHelp,
-  waitsFor,
   controlJob,
   type JobOf,
+  jobRequest,
+  lastRunText,
+  paceHelp,
+  PRIORITY,
+  RATE,
+  refuseFailed,
+  requestJob,
+  waitsFor,
+  watchJob,
 } from '../../shared/watch-job.js';
 import { printSurvival } from './after-watch.js';
 
@@ -48,7 +50,7 @@ x-amz-storage-class. Existing data is converted while the pool stays in use.`,
   examples: ['define photos ARCHIVE --code 6+3 --compression zstd:9', 'set /srv/photos/2019 ARCHIVE'],
 }).of([
   remoteCommand('define', 'create a storage class, or change one', {
-    span: 'defines',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '<CLASS>': 'the name of the class: letters, digits, dashes and underscores, in any case',
@@ -85,21 +87,24 @@ If the pool is not mounted, the command opens it and waits for the conversion.`,
     }),
   ),
   remoteCommand('list', 'show the storage classes of a pool, and how many lost disks each survives', {
-    span: 'each',
+    clusterName: 'whole',
     takes: POOL,
     help: 'Classes that share disks also share their free space.',
-  }).action(async ({ output, pool, read }) => {
-    const report = await read(requestStatus);
-    const classes =
-      report.classes ??
-      refuse('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
-    output.result(classes);
-    printClassTable(output, classes);
-    output.line();
-    output.fields(classFields(report));
+  }).action((session) => {
+    const show: Show = async ({ output, pool }, client) => {
+      const report = await requestStatus(client);
+      const classes =
+        report.classes ??
+        refuse('EPROTO', 'the running daemon is too old to know storage classes', `Run "ostraka restart ${pool}".`);
+      output.result(classes);
+      printClassTable(output, classes);
+      output.line();
+      output.fields(classFields(report));
+    };
+    return forPartitions(session, { verb: 'status' }, show, { quiet: true });
   }),
   remoteCommand('set', 'give a file or a directory tree a storage class', {
-    span: 'found',
+    clusterName: 'whole',
     takes: {
       ...ON_POOL,
       '<PATH>': poolPath('a file or directory on a mounted pool or in POOL'),
@@ -113,32 +118,35 @@ class. The data is then converted in the background.
 
 A file keeps its class when it is renamed or linked.`,
     examples: ['/srv/photos/2019 ARCHIVE', '/srv/photos/2019/cover.jpg STANDARD --watch', 'photos /2019 ARCHIVE'],
-  }).action(({ context, output }, { pool: named, path, class: name, watch }) =>
-    withPath(context, named, path, 'class-set', async ({ client, pool, place, unmounted }) => {
-      const begun = await client.request({ verb: 'class-set', ...place, name });
+  }).action(({ context }, { pool: named, path, class: name, watch }) => {
+    const requestFor = (place: Place) => ({ verb: 'class-set', ...place, name }) as const;
+    return withPath(context, named, path, requestFor, async ({ session, client, pool, place, unmounted }) => {
+      const { output } = session;
+      const begun = await client.request(requestFor(place));
       const found = await awaitApplied(output, client, place, begun);
       output.line(`${path} has the class ${found.class.name}: ${classText(found.class)}.`);
-      const converting = await followConversion(context, client, pool, found.converting, { watch, unmounted });
+      const converting = await followConversion(session, client, pool, found.converting, { watch, unmounted });
       output.result({ path, class: found.class, converting });
-    }),
-  ),
+    });
+  }),
   remoteCommand('show|get', 'show the storage class of a file or directory', {
-    span: 'found',
+    clusterName: 'whole',
     takes: { ...ON_POOL, '<PATH>': poolPath('a file or directory on a mounted pool or in POOL') },
     help: '"ostraka where" shows how a file is stored now.',
     examples: ['/srv/photos/2019'],
-  }).action(({ context, output }, { pool, path }) =>
-    withPath(context, pool, path, 'class-show', async ({ client, place, isDirectory }) => {
-      const found = await client.request({ verb: 'class-show', ...place });
+  }).action(({ context }, { pool, path }) => {
+    const requestFor = (place: Place) => ({ verb: 'class-show', ...place }) as const;
+    return withPath(context, pool, path, requestFor, async ({ session: { output }, client, place, isDirectory }) => {
+      const found = await client.request(requestFor(place));
       const converting = (isDirectory ?? found.is_directory) ? undefined : found.converting;
       output.line(
         `${path}: ${found.class.name} (${classText(found.class)})${converting ? '; it awaits conversion' : ''}`,
       );
       output.result({ path, class: found.class, converting });
-    }),
-  ),
+    });
+  }),
   remoteCommand('convert', 'rewrite the data that does not match its storage class', {
-    span: 'each',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '--watch': 'show progress until the conversion ends',
@@ -165,12 +173,14 @@ again after a day, or with the next change made with "ostraka class".
 
 If the pool is not mounted, the command opens it and waits for the end.`,
     examples: ['photos --watch', 'photos --rate 50M', 'photos --pause'],
-  }).action(async ({ context, output, pool, remote, open }, given) => {
+  }).action(async (session, given) => {
     const [action = 'start', other] = (['status', 'pause', 'resume', 'cancel'] as const).filter(
       (control) => given[control],
     );
     if (other !== undefined) refuse('EINVAL', `--${action} and --${other} exclude each other`);
-    await open(async (client, opened) => {
+    // The search starts the job.
+    const request = action === 'start' ? ({ verb: 'class-search' } as const) : jobRequest('convert', given);
+    await forPartitions(session, request, async ({ context, output, pool, remote }, client, opened) => {
       // A daemon of an earlier version refuses this request, and says what to do.
       if (!remote) await client.request({ verb: 'class-show', ino: ROOT_INO });
       const before = await requestJob(client, 'convert', 'status');
@@ -186,7 +196,7 @@ If the pool is not mounted, the command opens it and waits for the end.`,
     });
   }),
   remoteCommand('remove|delete', 'remove a storage class that nothing uses', {
-    span: 'defines',
+    clusterName: 'whole',
     takes: { ...POOL, '<CLASS>': 'the class' },
     help: 'The command reads all inodes and blobs to find out whether the class is in use.',
     examples: ['photos ARCHIVE'],

@@ -2,11 +2,12 @@
 import { isActive } from '../../../engine/durability/jobs/progress.js';
 import { compactSentences } from '../../../admin/monitoring/api/space-text.js';
 import { remoteCommand } from '../../shared/command.js';
+import { forPartitions } from '../../shared/each-partition.js';
 import { POOL } from '../../shared/parameters.js';
-import { controlJob, RATE, waitsFor } from '../../shared/watch-job.js';
+import { controlJob, jobRequest, RATE, waitsFor } from '../../shared/watch-job.js';
 
 export const compact = remoteCommand('compact', 'free the space of deleted and overwritten data now', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '--watch': 'show progress until the run ends, and report what it freed',
@@ -26,8 +27,8 @@ On a running pool, the command starts the job and returns, unless --watch is
 given. It opens a closed pool, and waits until the job ends. The run fails if
 offline disks or damage have kept it from freeing some space.`,
   examples: ['photos --watch', 'photos --rate 50M'],
-}).action(({ output, open }, given) =>
-  open((client, opened) =>
+}).action((session, given) =>
+  forPartitions(session, jobRequest('compact', given), ({ output }, client, opened) =>
     controlJob(output, client, 'compact', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
       if (job.state === 'cancelled') output.line('The run was cancelled.');
       if (!isActive(job) && job.result !== null) output.lines(compactSentences(job.result));

@@ -1,15 +1,17 @@
 /** `ostraka dedup`: starts, watches and controls the job that makes equal data share one copy. */
+import type { Place } from '../../../admin/api/paths.js';
 import type { Client } from '../../../admin/operations.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { isActive } from '../../../engine/durability/jobs/progress.js';
 import { dedupSentences } from '../../../admin/monitoring/api/dedup-text.js';
-import { remoteCommand } from '../../shared/command.js';
+import { remoteCommand, type Session } from '../../shared/command.js';
+import { forPartitions } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, forEach } from '../../shared/parameters.js';
 import { withPath } from '../../shared/path-on-pool.js';
 import { formatSince, formatSize } from '../../shared/values.js';
-import { controlJob, RATE, PRIORITY, paceHelp, waitsFor, type JobOf } from '../../shared/watch-job.js';
+import { controlJob, type JobOf, jobRequest, paceHelp, PRIORITY, RATE, waitsFor } from '../../shared/watch-job.js';
 import type { OpenedPool } from '../../shared/with-pool.js';
 
 const CONTROLS = ['pause', 'resume', 'cancel', 'status'];
@@ -21,7 +23,7 @@ const control = (name: string, about: string): { about: string; conflicts: strin
 });
 
 export const dedup = remoteCommand('dedup', 'make equal data share one copy, and free the space of the others', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '--path <DIR>': {
@@ -53,8 +55,8 @@ Scrub and repairs go before it. It continues after an unmount or a crash.
 
 "ostraka settings NAME dedup=on" deduplicates new data when the pool is idle.`,
   examples: ['photos --dry-run', 'photos --watch', 'photos --path /laptops --rate 50M', 'photos --status --watch'],
-}).action(({ context, output, pool, open }, { path: typed, dryRun, ...given }) => {
-  const work = (client: Client, opened: OpenedPool, path?: string): Promise<void> => {
+}).action(({ context }, { path: typed, dryRun, ...given }) => {
+  const work = ({ output, pool }: Session, client: Client, opened: OpenedPool, path?: string): Promise<void> => {
     // A pool runs one such job at a time.
     const waits = dryRun === true || context.turn?.isLast === false || waitsFor(given, opened);
     const controls = { ...given, waits, follows: given.watch, options: { path, dryRun } };
@@ -67,9 +69,11 @@ Scrub and repairs go before it. It continues after an unmount or a crash.
       }
     });
   };
-  return typed === undefined
-    ? open(work)
-    : withPath(context, pool, typed, 'job', (found) => work(found.client, found, found.path));
+  const requestFor = ({ path }: Place) => jobRequest('dedup', { ...given, options: { path, dryRun } });
+  if (typed === undefined) return forPartitions(context, requestFor({}), work);
+  return withPath(context, context.pool, typed, requestFor, (found) =>
+    work(found.session, found.client, found, found.path),
+  );
 });
 
 /** @param waited the command ends with the job's error, which need not be printed twice */

@@ -38,7 +38,8 @@ const DISK = { ...POOL, '<DISK>': DISK_ARGUMENT } as const;
 const PROGRESS_MS = 500;
 
 export const disk = noun('disk', 'list, add, replace and remove the disks of a pool, or take one offline', {
-  examples: ['list photos', 'replace photos /mnt/c /mnt/g --watch'],
+  help: 'In a cluster, the name CLUSTER@HOST stands for the disks of that host.',
+  examples: ['list photos', 'replace photos /mnt/c /mnt/g --watch', 'add big@h2 /mnt/d'],
 }).of([
   remoteCommand('list', 'show the disks of a pool', {
     takes: POOL,
@@ -259,7 +260,7 @@ disk in another way.`,
     if (hardware?.smart_error !== undefined) output.warning(`SMART cannot be read: ${hardware.smart_error}`);
   }),
   remoteCommand('group', 'put disks into a group, for storage classes', {
-    span: 'defines',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '<GROUP>': 'the name of the group, such as hdd or ssd, or none',
@@ -387,12 +388,12 @@ function print(output: Output, { disks, voters }: StatusReport): void {
       path,
       state,
       each.voter ? voterState : '-',
-      spaceCell(each.size_bytes),
+      each.size_unknown === true && hasSpace ? 'unknown' : spaceCell(each.size_bytes),
       spaceCell(each.used_bytes),
       formatSize(shards),
       spaceCell(reserve),
       formatSize(each.other_bytes),
-      spaceCell(each.free_bytes),
+      spaceCell(each.size_unknown === true ? null : each.free_bytes),
       formatLevel(each.level),
       errors,
       zone,

@@ -8,11 +8,12 @@ import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
+import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
-import { requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
+import { jobRequest, requestJob, resultOf, watchJob } from '../../shared/watch-job.js';
 import { recoverFrom } from './recover.js';
 
 const PROGRESS_MS = 500;
@@ -24,7 +25,7 @@ export const index = noun('index', 'export, import, back up or place the index o
   examples: ['export photos /backup/photos.ostraka'],
 }).of([
   command('export', 'write a consistent copy of the index to a file or to standard output; the pool may be mounted', {
-    span: 'single',
+    clusterName: 'refused',
     takes: { ...POOL, '[FILE]': { about: 'the output file; - means standard output', default: '-' } },
     help: `
 An export holds names, attributes and the small files that are still stored in
@@ -42,7 +43,7 @@ not written to a terminal. --json needs FILE.`,
     output.result({ pool, path, position, rows, bytes });
   }),
   command('import', 'replace the index of a pool with an export; the pool must not be mounted', {
-    span: 'single',
+    clusterName: 'refused',
     takes: {
       ...POOL,
       '<FILE>': 'an export or an index backup; for a partition of a cluster also checkpoint:NAME',
@@ -64,22 +65,24 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
     return recoverFrom(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
   remoteCommand('backup|snapshot', 'write an index backup to the disks now; by default this happens once a day', {
-    span: 'each',
+    clusterName: 'whole',
     takes: POOL,
     help: `
 The settings index-backup-interval and index-backup-keep control automatic
 index backups. An index backup does not preserve old versions of files.`,
-  }).action(async ({ output, pool, read }) => {
-    const result = await read(async (client) => {
-      await requestJob(client, 'snapshot', 'start');
-      return resultOf(await watchJob(output, client, 'snapshot'));
-    });
-    const { name, rows, bytes, disks } = result;
-    output.line(`Wrote index backup ${name} (${plural(rows, 'row')}, ${formatBytes(bytes)}) to ${disks.join(', ')}.`);
-    output.result({ pool, ...result });
+  }).action((session) => {
+    const request = jobRequest('snapshot', {});
+    const show: Show = async ({ output, pool }, client) => {
+      await client.request(request);
+      const result = resultOf(await watchJob(output, client, 'snapshot'));
+      const { name, rows, bytes, disks } = result;
+      output.line(`Wrote index backup ${name} (${plural(rows, 'row')}, ${formatBytes(bytes)}) to ${disks.join(', ')}.`);
+      output.result({ pool, ...result });
+    };
+    return forPartitions(session, request, show, { quiet: true });
   }),
   remoteCommand('place', 'move the voters, which hold the index, to a group of disks', {
-    span: 'each',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '--disks <GROUP>': {

@@ -18,13 +18,23 @@ import { isWaitingMount } from '../../../frontend/fuse/stale-mount.js';
 import type { DiskReport } from '../../../admin/monitoring/api/status-report.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
+import { forPartitions } from '../../shared/each-partition.js';
 import { printHealth, requestHealth } from '../../shared/health.js';
 import { type Output, typedPaths } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { ignoreNoScope } from '../../shared/partitions.js';
 import { countText } from '../reports.js';
 import { formatSince, formatLevel } from '../../shared/values.js';
-import { RATE, paceHelp, PRIORITY, type Controls, waitsFor, controlJob, type JobOf } from '../../shared/watch-job.js';
+import {
+  controlJob,
+  type Controls,
+  type JobOf,
+  jobRequest,
+  paceHelp,
+  PRIORITY,
+  RATE,
+  waitsFor,
+} from '../../shared/watch-job.js';
 import { withDaemon } from '../../shared/with-pool.js';
 import { finishInOtherPartitions, printSurvival } from './after-watch.js';
 import { printMetadata } from './check.js';
@@ -40,7 +50,7 @@ function convertSeconds(text: string): number {
 }
 
 export const scrub = remoteCommand('scrub', 'read and verify everything on the disks, and repair any damage', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '--watch': 'show progress until the scrub ends',
@@ -57,7 +67,7 @@ export const scrub = remoteCommand('scrub', 'read and verify everything on the d
     '--status': 'show the progress and the last runs without starting a scrub',
     '--if-leader': {
       about: "in a cluster: do nothing unless this machine leads the pool's partition",
-      span: 'named',
+      clusterName: 'first',
       conflicts: ['all', 'allPartitions'],
     },
   },
@@ -95,38 +105,42 @@ Examples:
   ostraka scrub photos --priority high   do not give way to users
   ostraka scrub photos --pause           pause until --resume, across unmounts
   ostraka scrub photos --status --json   show the progress and the last runs`,
-}).action(async ({ context, output, pool, remote, open }, { ifLeader, within, ...given }) => {
+}).action(async (session, { ifLeader, within, ...given }) => {
   const options = within === undefined ? undefined : { within };
   let watching = false;
   const attempt = (controls: Controls): Promise<void> =>
-    open(async (client, opened) => {
-      if (ifLeader && !watching) {
-        const { cluster } = await requestStatus(client);
-        if (cluster !== undefined && cluster.leader !== cluster.node) {
-          output.line(`Another node leads pool "${pool}", so nothing was done.`);
-          return output.result({ job: null, leader: cluster.leader });
+    forPartitions(
+      session,
+      jobRequest('scrub', { ...controls, options }),
+      async ({ context, output, pool }, client, opened) => {
+        if (ifLeader && !watching) {
+          const { cluster } = await requestStatus(client);
+          if (cluster !== undefined && cluster.leader !== cluster.node) {
+            output.line(`Another node leads pool "${pool}", so nothing was done.`);
+            return output.result({ job: null, leader: cluster.leader });
+          }
         }
-      }
 
-      const waits = watching || waitsFor(controls, opened);
-      const onAccepted = (): void => {
-        watching = waits;
-      };
-      const controlling = { ...controls, options, waits, follows: controls.watch, onAccepted };
-      await controlJob(output, client, 'scrub', controlling, async (answer) => {
-        const showsNames = !(await hidesNames(context, pool));
-        printScrub(output, answer, showsNames);
-        output.line();
-        if (waits) await printSurvival(context, client);
-        return printHealth(output, await requestHealth(client));
-      });
-    });
+        const waits = watching || waitsFor(controls, opened);
+        const onAccepted = (): void => {
+          watching = waits;
+        };
+        const controlling = { ...controls, options, waits, follows: controls.watch, onAccepted };
+        await controlJob(output, client, 'scrub', controlling, async (answer) => {
+          const showsNames = !(await hidesNames(context, pool));
+          printScrub(output, answer, showsNames);
+          output.line();
+          if (waits) await printSurvival(context, client);
+          return printHealth(output, await requestHealth(client));
+        });
+      },
+    );
   await attempt(given).catch(async (error: unknown) => {
     // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
-    if (!watching || remote || !isErrno(error, 'ECONNRESET')) throw error;
-    const wasReplaced = await nextDaemon(context, pool);
+    if (!watching || session.remote || !isErrno(error, 'ECONNRESET')) throw error;
+    const wasReplaced = await nextDaemon(session, session.pool);
     if (!wasReplaced) throw error;
-    output.note('The daemon was replaced. The scrub continues.');
+    session.output.note('The daemon was replaced. The scrub continues.');
     await attempt({ status: true });
   });
 });
@@ -242,9 +256,10 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean, sho
   for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));
 }
 
-/** The name of a cluster stands for all its partitions. */
+/** A heal with the name of a cluster waits for all partitions, whatever the scope is. */
 async function healOtherPartitions(session: Session, client: Client): Promise<void> {
-  const { pool } = session;
+  const { pool, part } = session;
+  if (part !== undefined) return;
   const status = await requestStatus(client).catch(ignoreCodes('EACCES'));
   if (status !== undefined) {
     if (status.cluster?.name === status.pool) await finishInOtherPartitions(session, status, 'heal');
@@ -257,7 +272,7 @@ async function healOtherPartitions(session: Session, client: Client): Promise<vo
 }
 
 export const heal = remoteCommand('heal', 'rebuild missing or damaged shards, and confirm that all blobs are intact', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '--watch': 'show progress until the heal ends',
@@ -278,8 +293,8 @@ Blobs with no redundancy left are always rebuilt at full speed.
 
 If the pool is not mounted, the command opens it and waits until heal ends.`,
   examples: ['photos --watch', 'photos --priority high'],
-}).action(({ context, output, open }, given) =>
-  open((client, opened) => {
+}).action((session, given) =>
+  forPartitions(session, jobRequest('heal', given), ({ context, output }, client, opened) => {
     const waits = waitsFor(given, opened);
     return controlJob(output, client, 'heal', { ...given, waits }, async ({ job }) => {
       if (waits && job.state === 'done') await healOtherPartitions(context, client);
@@ -325,7 +340,7 @@ async function remove(client: Client, output: Output, { number }: DiskReport): P
 }
 
 export const rebalance = remoteCommand('rebalance', 'move data until the disks are about equally full', {
-  span: 'each',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     '--watch': 'show progress until the rebalance ends',
@@ -349,8 +364,8 @@ ${paceHelp(1)}
 Heal and drain go before it. It continues after an unmount or a crash. If the
 pool is not mounted, the command opens it and waits until the rebalance ends.`,
   examples: ['photos --watch', 'photos --rate 50M', 'photos --cancel'],
-}).action(({ context, output, open }, given) =>
-  open(async (client, opened) => {
+}).action((session, given) =>
+  forPartitions(session, jobRequest('rebalance', given), async ({ context, output }, client, opened) => {
     await controlJob(output, client, 'rebalance', { ...given, waits: waitsFor(given, opened) }, ({ job }) => {
       if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
       if (isActive(job) || job.result === null) return;

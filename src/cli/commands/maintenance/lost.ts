@@ -2,15 +2,18 @@
  * `ostraka lost`: lists the files that have lost data, and puts that data back or gives it up. It works on locked files
  * too.
  */
+import { meaningNotHere } from '../../../admin/api/fan-out.js';
 import type { ListedLoss, LostList } from '../../../admin/lost/reports.js';
-import type { Client } from '../../../admin/operations.js';
+import type { Client, ControlRequest } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { respell } from '../../../base/values/spellings.js';
 import type { FileId } from '../../../engine/durability/recover/lost-file.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { forPartitions, inEachPartition, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { typedPaths } from '../../shared/output.js';
 import { POOL, needsConfirmation, onlyOne, poolPath } from '../../shared/parameters.js';
@@ -23,7 +26,7 @@ export const lost = noun('lost', 'list the files that have lost data, and put it
   examples: ['list photos'],
 }).of([
   remoteCommand('list', 'list the files that have lost data', {
-    span: 'each',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '--given-up': 'list the files whose lost data was given up',
@@ -32,18 +35,21 @@ export const lost = noun('lost', 'list the files that have lost data, and put it
     help: `
 The list includes older versions, and files that only a snapshot has. It shows
 the damage that is known; "ostraka scrub" finds all of it.`,
-  }).action(async ({ output, pool, read }, { givenUp = false, all = false }) => {
-    const list = all ? allListed : listed;
-    const { more, ...found } = await read((client) => list(client, givenUp));
-    const files = found.files.map((file) => ({ id: idText(file), path: pathText(file), bytes: file.bytes }));
-    const rows = files.map(({ id, path, bytes }) => [id, formatBytes(bytes), path ?? '(no name)']);
-    if (files.length === 0) output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
-    else output.table(['ID', 'AFFECTED', 'PATH'], rows);
-    if (more) output.line('There are more, which --all lists.');
-    output.result({ pool, files, more });
+  }).action((session, { givenUp = false, all = false }) => {
+    const show: Show = async ({ output, pool }, client) => {
+      const list = all ? allListed : listed;
+      const { more, ...found } = await list(client, givenUp);
+      const files = found.files.map((file) => ({ id: idText(file), path: pathText(file), bytes: file.bytes }));
+      const rows = files.map(({ id, path, bytes }) => [id, formatBytes(bytes), path ?? '(no name)']);
+      if (files.length === 0) output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
+      else output.table(['ID', 'AFFECTED', 'PATH'], rows);
+      if (more) output.line('There are more, which --all lists.');
+      output.result({ pool, files, more });
+    };
+    return forPartitions(session, { verb: 'lost-list', givenUp }, show, { quiet: true });
   }),
   remoteCommand('put-back', 'restore lost data from a backup or from a copy, also in locked files', {
-    span: 'found',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '[FILE]': poolPath(FILE_HELP),
@@ -59,27 +65,31 @@ compares it with the file's size, readable bytes, ETag and checksums.
 --from also covers data that was given up. Run "ostraka scrub" first, so that
 all damage is known. The exit code is 10 if files are left, which it names.`,
     examples: ['photos --from cloud', 'photos /records/tax.pdf /backup/tax.pdf'],
-  }).action(
-    async ({ context, output, pool, open, usage }, { unverified = false, from, file: named = '', ...given }) => {
-      const hasNeither = from === undefined && given.copy === undefined;
-      const hasBoth = from !== undefined && named !== '';
-      if (hasNeither || hasBoth) {
-        usage('give either a file and its copy, or --from');
-      }
-      if (from !== undefined) return fromBackup({ output, pool, open }, from, unverified);
-      const copy = serverPath(context, given.copy ?? '');
+  }).action(async ({ context, usage }, { unverified = false, from, file: named = '', ...given }) => {
+    const hasNeither = from === undefined && given.copy === undefined;
+    const hasBoth = from !== undefined && named !== '';
+    if (hasNeither || hasBoth) {
+      usage('give either a file and its copy, or --from');
+    }
+    if (from !== undefined) {
+      const request = { verb: 'lost-from-backup', name: from, unverified } as const;
+      return forPartitions(context, request, (own, client) => fromBackup(own, client, request));
+    }
+    const copy = serverPath(context, given.copy ?? '');
+    // A file has another id in each partition.
+    return inEachPartition(context, async ({ output, pool, open }) => {
       const result = await open(async (client) => {
         const file = await findFile(client, named);
         output.note('Comparing the copy with the file…');
-        return client.request({ verb: 'lost-put-back', file, copy, unverified });
+        return client.request({ verb: 'lost-put-back', file, copy, unverified }).catch(meaningNotHere);
       });
       const checks = ['size', 'readable bytes', ...result.verified_by];
       output.line(`Put back ${formatBytes(result.bytes)}, verified by: ${checks.join(', ')}.`);
       output.result({ pool, ...result });
-    },
-  ),
+    });
+  }),
   remoteCommand('give-up', 'accept that the lost data of a file is gone, even if it is locked', {
-    span: 'found',
+    clusterName: 'whole',
     takes: {
       ...POOL,
       '[FILE]': poolPath(FILE_HELP),
@@ -91,36 +101,39 @@ The file stays, with its lock and all bytes that can be read. Reading the others
 fails with EIO, but they no longer count against the pool's health. They can
 still be put back later. All disks must be online or replaced.`,
     examples: ['photos /records/tax.pdf --yes', 'photos --all --yes'],
-  }).action(async ({ output, pool, open }, { file, all = false, yes }) => {
+  }).action(async (session, { file, all = false, yes }) => {
     if ((file === undefined) !== all) refuse('EINVAL', 'give either a file or --all');
     if (!yes) throw needsConfirmation('What is left of the lost shards would be deleted permanently.');
-    const total = { files: 0, bytes: 0 };
-    await open(async (client) => {
-      for (;;) {
-        const page =
-          file === undefined ? await listed(client, false) : { files: [await findFile(client, file)], more: false };
-        if (page.files.length === 0) return;
-        output.note(`Saving what can be read of ${plural(page.files.length, 'file')}…`);
-        const { bytes } = await client.request({ verb: 'lost-give-up', files: page.files.map(idOf) });
-        total.bytes += bytes;
-        total.files += page.files.length;
-        if (!page.more) return;
-      }
+    await inEachPartition(session, async ({ output, pool, open }) => {
+      const total = { files: 0, bytes: 0 };
+      await open(async (client) => {
+        for (;;) {
+          const page =
+            file === undefined ? await listed(client, false) : { files: [await findFile(client, file)], more: false };
+          if (page.files.length === 0) return;
+          output.note(`Saving what can be read of ${plural(page.files.length, 'file')}…`);
+          const { bytes } = await client
+            .request({ verb: 'lost-give-up', files: page.files.map(idOf) })
+            .catch(meaningNotHere);
+          total.bytes += bytes;
+          total.files += page.files.length;
+          if (!page.more) return;
+        }
+      });
+      output.line(`Gave up ${formatBytes(total.bytes)} of ${plural(total.files, 'file')}.`);
+      output.result({ pool, ...total });
     });
-    output.line(`Gave up ${formatBytes(total.bytes)} of ${plural(total.files, 'file')}.`);
-    output.result({ pool, ...total });
   }),
 ]);
 
 async function fromBackup(
-  { output, pool, open }: Pick<Session, 'output' | 'pool' | 'open'>,
-  name: string,
-  unverified: boolean,
+  { output, pool }: Session,
+  client: Client,
+  request: ControlRequest<'lost-from-backup'>,
 ): Promise<void> {
-  const outcome = await open(async (client) => {
-    await client.request({ verb: 'lost-from-backup', name, unverified });
-    return outcomeOf(client, progressBar(output));
-  });
+  const { name } = request;
+  await client.request(request);
+  const outcome = await outcomeOf(client, progressBar(output));
   const result = must(outcome.put_back, 'a finished repair has a result');
   const { files, bytes, incomplete, notes } = result;
   output.warnings(notes);
@@ -170,6 +183,7 @@ async function findFile(client: Client, text: string): Promise<FileId> {
     if (file !== undefined) return idOf(file);
   }
   throw new OperatingError('ENOENT', `"${text}" is not among the files that have lost data`, {
+    subcode: SUBCODES.notHere,
     hint: 'Give an ID or a path from "ostraka lost list". Paths start at the root of the pool.',
   });
 }

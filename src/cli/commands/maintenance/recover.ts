@@ -27,6 +27,7 @@ import { unlockToOpen } from '../../keys/unlock-pool.js';
 import { audited } from '../../shared/audited.js';
 import { command, type Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
+import { inEachPartition } from '../../shared/each-partition.js';
 import { hasUsed } from '../../shared/locked-pool.js';
 import { typedPaths, type Output } from '../../shared/output.js';
 import { needsConfirmation } from '../../shared/parameters.js';
@@ -46,7 +47,10 @@ export const recover = command(
         about: 'another name for --from-index-backup',
         conflicts: ['fromIndexBackup'],
       },
-      '--discard-unknown': { about: 'accept an earlier recovery, and delete the data that it kept', span: 'each' },
+      '--discard-unknown': {
+        about: 'accept an earlier recovery, and delete the data that it kept',
+        clusterName: 'whole',
+      },
       '--yes': 'make the change; without this option, only show the plan',
       '--disk <ADDRESS...>': 'for a cluster that this machine has not joined: stores, as given to "cluster init"',
       ...etcdOptions('for a cluster: the empty etcd, if it has other URLs than the lost one'),
@@ -94,7 +98,7 @@ For a cluster:
   if (hasOptions && (discardUnknown || fromIndexBackup !== undefined)) {
     refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
   }
-  if (discardUnknown) return discard(context, yes);
+  if (discardUnknown) return inEachPartition(context, (own) => discard(own, yes));
   if (hasOptions || definition?.cluster !== undefined) {
     if (fromIndexBackup === undefined) {
       return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);

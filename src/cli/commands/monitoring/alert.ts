@@ -61,14 +61,14 @@ const TARGETS = {
 
 const OWNER = {
   ...POOL,
-  '--all': 'in a cluster: use the list of receivers that all partitions and nodes share',
+  '--all': { about: 'in a cluster: use the list of receivers that all partitions and nodes share', meansCluster: true },
 } as const;
 
 export const alert = noun('alert', 'send mail, call a webhook or run a command when a pool has trouble', {
   examples: ['add photos --mail root', 'test photos'],
 }).of([
   command('add', 'add a receiver of alerts', {
-    span: 'own',
+    clusterName: 'whole',
     takes: {
       ...OWNER,
       ...TARGETS,
@@ -118,7 +118,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     await runInTurns(output, runs);
   }),
   command('set', 'change some options of a receiver, and keep the others', {
-    span: 'own',
+    clusterName: 'whole',
     takes: {
       ...OWNER,
       '<ID>': { about: 'the number that "alert list" shows', parse: parseId },
@@ -146,7 +146,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     output.line(`Changed ${receiverText(receiver)}, level ${receiver.level}`);
     output.result(receiver);
   }),
-  command('list', 'show the receivers, and whether alerts reach them', { span: 'own', takes: OWNER }).action(
+  command('list', 'show the receivers, and whether alerts reach them', { clusterName: 'whole', takes: OWNER }).action(
     async ({ context, output }, given) => {
       const all = given.all ? await listOfCluster(context) : await listOfPool(context);
       const rows = all.map(
@@ -174,7 +174,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     },
   ),
   command('remove', 'remove a receiver', {
-    span: 'own',
+    clusterName: 'whole',
     takes: { ...OWNER, '<ID>': { about: 'the number that "alert list" shows', parse: parseId } },
     examples: ['photos 2'],
   }).action(async ({ context, folders, output, pool }, { id, all }) => {
@@ -186,7 +186,7 @@ OSTRAKA_EVENT_MESSAGE. It must exit with 0 within 30 seconds.`,
     output.result(receiver);
   }),
   remoteCommand('test', 'send a test message now', {
-    span: 'own',
+    clusterName: 'whole',
     takes: { ...OWNER, '[ID]': { about: 'only to this receiver', parse: parseId } },
     help: `
 If the pool is running, its daemon sends the message, as it would an alert.

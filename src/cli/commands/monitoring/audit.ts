@@ -25,7 +25,7 @@ import { ALL_NODES, noteOwnPart, warnOfMissing, withCluster } from '../whole-clu
 const REMOTE_LINES_MAX = 100_000;
 
 export const audit = remoteCommand('audit', "search a pool's log of S3 requests and administrative actions", {
-  span: 'own',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     ...ALL_NODES,

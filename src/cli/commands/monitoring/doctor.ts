@@ -3,11 +3,13 @@ import { doctorReport, type DoctorReport, type Point } from '../../../admin/doct
 import { THREATS } from '../../../admin/doctor/threats.js';
 import { isErrno, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
+import { partitionSuffix } from '../../../pool/config/partition-name.js';
 import { remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { POOL, repeated } from '../../shared/parameters.js';
 import { warnOfOtherProgram } from '../mounting/service-control.js';
+import { ALL_PARTITIONS } from '../whole-cluster.js';
 
 function printPoint(output: Output, { id, state, message, command, partition }: Point): void {
   const { red, green, yellow, cyan } = output.colours;
@@ -38,9 +40,10 @@ export function printDoctor(output: Output, pool: string, { points, open }: Doct
 }
 
 export const doctor = remoteCommand('doctor', "show what could still lose a pool's files, and what to do about it", {
-  span: 'own',
+  clusterName: 'whole',
   takes: {
     ...POOL,
+    ...ALL_PARTITIONS,
     '--dismiss <POINT>': repeated('accept an open point, until its cause changes'),
     '--undismiss <POINT>': repeated('open a dismissed point again'),
   },
@@ -66,8 +69,8 @@ option has changed one.`,
       });
 
       // A cluster answers for all partitions. NAME.N selects the points of one, if the answer has such a partition.
-      const named = /\.(\d+)$/.exec(pool)?.[1] ?? (partitions === 'one' ? 0 : undefined);
-      const partition = answer.points.find((point) => point.partition === Number(named))?.partition;
+      const named = partitionSuffix(pool) ?? (partitions === 'one' ? 0 : undefined);
+      const partition = answer.points.find((point) => point.partition === named)?.partition;
       const own = (): Point[] =>
         answer.points.filter((point) => partition === undefined || point.partition === partition);
       const unknown = changes.find(({ id }) => !own().some((point) => point.id === id && point.state !== 'covered'));

@@ -26,7 +26,7 @@ const CLUSTER_POLL_MS = 2000;
 const SEVERITY_COLUMNS = 8;
 
 export const events = remoteCommand('events', 'show what has happened to a pool', {
-  span: 'own',
+  clusterName: 'whole',
   takes: {
     ...POOL,
     ...ALL_NODES,

@@ -37,7 +37,7 @@ interface Schedule {
 }
 
 export const iostat = remoteCommand('iostat', 'show the reads and writes of pools and their disks', {
-  span: 'single',
+  clusterName: 'refused',
   takes: {
     '[NAME]': 'the pool (default: all that are mounted)',
     '[INTERVAL]': 'the time between reports, such as 5 or 1min',

@@ -7,11 +7,11 @@ import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { isActive } from '../../../engine/durability/jobs/progress.js';
 import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
-import { clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
+import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
 import type { FrontEndReport } from '../../../admin/monitoring/api/front-end-report.js';
 import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
 import type { S3Report } from '../../../admin/monitoring/api/server-report.js';
-import { spaceUseText } from '../../../admin/monitoring/api/space-text.js';
+import { spaceText, spaceUseText } from '../../../admin/monitoring/api/space-text.js';
 import { type StatusReport, jobOf, type JobReport } from '../../../admin/monitoring/api/status-report.js';
 import type { ClusterStatus } from '../../../admin/monitoring/api/whole-cluster.js';
 import { STALL_MS } from '../../../pool/process/loop-delay.js';
@@ -19,6 +19,8 @@ import { remoteCommand, type Session } from '../../shared/command.js';
 import { exitCodes, failsCheck } from '../../shared/exit-codes.js';
 import { healthWord, allPools, statusOf } from '../../shared/health.js';
 import type { Output, Labelled } from '../../shared/output.js';
+import { ignoreNoScope } from '../../shared/partitions.js';
+import { askDaemon } from '../../shared/with-pool.js';
 import {
   uploadsText,
   classFields,
@@ -33,7 +35,7 @@ import { describeJob, lastRunText } from '../../shared/watch-job.js';
 import { ALL_PARTITIONS, withCluster } from '../whole-cluster.js';
 
 export const status = remoteCommand('status', 'show the disks, health and space of a pool, or of all known pools', {
-  span: 'own',
+  clusterName: 'whole',
   takes: {
     '[NAME]': 'the pool',
     ...ALL_PARTITIONS,
@@ -69,7 +71,9 @@ It is 7 for any other health, and if no pool is known.`,
   }
   const fetched = pool === undefined ? allPools(context, true) : statusOf(context, pool).then((report) => [report]);
   const reports = await fetched.catch(failsCheck(mayBeDown));
-  const areAllGood = reports.length > 0 && reports.every(({ health }) => health === 'good');
+  const ofClusters = pool === undefined ? await problemsOfClusters(context, reports) : [];
+  const areAllGood = reports.length > 0 && ofClusters.length === 0 && reports.every(({ health }) => health === 'good');
+  output.warnings(ofClusters);
   if (check && !areAllGood) process.exitCode ??= exitCodes.found.code;
 
   output.result(pool === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
@@ -95,6 +99,26 @@ It is 7 for any other health, and if no pool is known.`,
 const clusterStatus = (session: Session): Promise<ClusterStatus> =>
   withCluster(session, (client) => client.request({ verb: 'status-all' }));
 
+/** Returns what is wrong with the clusters among these pools, beyond what the reports of their partitions say. */
+async function problemsOfClusters(session: Session, reports: readonly StatusReport[]): Promise<string[]> {
+  const found: string[] = [];
+  for (const name of new Set(reports.flatMap(({ cluster }) => cluster?.name ?? []))) {
+    try {
+      // A node of release 0.2.0 lacks the operation, and so may the scope of a token.
+      const whole = await askDaemon(session, name, { verb: 'status-all' }).catch(ignoreNoScope);
+      if (whole === undefined) continue;
+      const partitions = whole.partitions.map((each) => ({
+        ...each,
+        problems: each.problems.filter(({ code }) => code === 'no-backup'),
+      }));
+      found.push(...clusterProblems({ ...whole, partitions }).map((problem) => `cluster "${name}": ${problem}`));
+    } catch (thrown) {
+      found.push(`cluster "${name}" was not checked: ${asOperatingError(thrown).message}`);
+    }
+  }
+  return found;
+}
+
 function printCluster(output: Output, whole: ClusterStatus): void {
   const rows = whole.partitions.map(
     ({ pool, leader, health, used_bytes: used, objects, snapshots, disks_may_fail: survives }) => {
@@ -104,6 +128,7 @@ function printCluster(output: Output, whole: ClusterStatus): void {
   output.table(['PARTITION', 'LEADER', 'USED', 'OBJECTS', 'SNAPSHOTS', 'HEALTH', 'SURVIVES'], rows, [2, 3, 4, 6]);
   output.line();
   const saved = whole.partitions.reduce((sum, each) => sum + (each.dedup_saved_bytes ?? 0), 0);
+  output.lines(clusterFigures(whole));
   if (saved > 0) output.line(`Shared data saves ${formatBytes(saved)}.`);
   for (const problem of clusterProblems(whole)) output.paragraph(output.colours.yellow(problem));
   output.line(`Health of all partitions and nodes: ${healthWord(output, whole.health)}.`);
@@ -171,10 +196,8 @@ function print(output: Output, report: StatusReport): void {
   if (web) output.field('console', web.url ?? notRunningText(web.listen, web.error));
   if (log !== null) {
     output.fields({
-      space:
-        `${formatBytes(report.used_bytes)} used, ` +
-        `${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
-      usage: report.space && spaceUseText(report.space),
+      space: spaceText(report.used_bytes, report.space_unknown === true ? undefined : report),
+      usage: report.space && spaceUseText(report.space, report.space_unknown),
       compression: compressionText(report),
       dedup: dedupText(report),
       ...snapshotFields(report),
@@ -222,7 +245,9 @@ function printDisks(output: Output, { disks, voters, log }: StatusReport): void 
     const voter = voters.find((each) => each.path === disk.path)?.state;
     const vote = voteText(output, voter);
     const used = hasSpace && disk.role === 'data' && log !== null ? disk.used_bytes : null;
-    const sizes = [used, disk.shard_bytes, hasSpace ? disk.free_bytes : null].map(formatSize);
+    const sizes = [used, disk.shard_bytes, hasSpace && disk.size_unknown !== true ? disk.free_bytes : null].map(
+      formatSize,
+    );
     const row = [disk.number, path, state, ...sizes, formatLevel(disk.level), errors, vote, disk.zone];
     return hasGroups ? [...row, disk.group] : row;
   });

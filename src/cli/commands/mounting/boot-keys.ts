@@ -20,10 +20,10 @@ import { readEncryptedDisks, slotListsOf, unlock } from '../../keys/unlock.js';
 import type { Context } from '../../shared/context.js';
 import { keyIn } from './installed-units.js';
 import { scope } from './service-control.js';
-import type { UnitKey } from './service-units.js';
+import { hostUnitName, type UnitKey } from './service-units.js';
 import { readText } from './system.js';
 
-function decryptCredential(pool: string, path: string): Promise<Secret> {
+export function decryptCredential(pool: string, path: string): Promise<Secret> {
   nativeIo().forbidCoreDumps();
   const flags = [...scope(), `--name=${credentialName(pool)}`];
   return new Promise((done, reject) => {
@@ -34,6 +34,17 @@ function decryptCredential(pool: string, path: string): Promise<Secret> {
       reject(new OperatingError('EACCES', `systemd cannot decrypt the credential: ${cause}`, { path, hint }));
     });
   });
+}
+
+/** Returns the absolute path. @throws OperatingError unless a unit can load the credential from there */
+export async function credentialPath(credential: string): Promise<string> {
+  const path = resolve(credential);
+  // systemd neither unquotes nor unescapes this setting.
+  if (/[\p{Cc}\\]|\s$/u.test(path)) {
+    throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
+  }
+  if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });
+  return path;
 }
 
 function secretOf(pool: string, { file = '', credential }: UnitKey): Promise<Secret> {
@@ -48,7 +59,7 @@ async function verify({ folders }: Context, definition: PoolDefinition, key: Uni
 }
 
 /** Returns whether a reboot or the system's clean-up deletes the file. Another program may put it back in time. */
-async function warnIfTemporary({ output }: Context, file: string): Promise<boolean> {
+export async function warnIfTemporary({ output }: Context, file: string): Promise<boolean> {
   const path = await realpath(file).catch(orElse(file));
   const isTemporary = isInMemory(await mountTable(), path) || /^(\/var)?\/tmp\//.test(path);
   if (isTemporary) output.warning(`the key ${path} is in a temporary place, and may be gone at the next boot.`);
@@ -71,13 +82,8 @@ export async function unitKeyOf(
     refuse('EINVAL', `a key was given, but pool "${name}" is not encrypted`);
   }
   if (credential !== undefined) {
-    const path = resolve(credential);
     if (context.keyFile !== undefined) refuse('EINVAL', 'give either a key file or a credential, not both');
-    // systemd neither unquotes nor unescapes this setting.
-    if (/[\p{Cc}\\]|\s$/u.test(path)) {
-      throw new OperatingError('EINVAL', 'a unit cannot name a credential with this path', { path });
-    }
-    if (!(await exists(path))) throw new OperatingError('ENOENT', 'the credential does not exist', { path });
+    const path = await credentialPath(credential);
     await verify(context, definition, { credential: path });
     await checkKeyFilePlace(context, path, { ...placesOf(definition), directories: [] });
     return { credential: path, isDoubtful: await warnIfTemporary(context, path) };
@@ -124,6 +130,12 @@ async function bootKeys({ name, encryption }: PoolDefinition): Promise<BootKey[]
     keys.push({ ...key, title: "the service's key", remedy: `Before the next boot, ${step}.` });
   }
 
+  const hostUnit = await readText(join(unitFolder(undefined), hostUnitName(name)));
+  keys.push({
+    ...keyIn(hostUnit, name),
+    title: "the host's credential",
+    remedy: `On every host, run: ostraka cluster start ${name} --credential FILE`,
+  });
   const lines = await fstabLinesOf(name);
   for (const { options } of lines) {
     const known = splitMountOptions([options.join(',')]).filter(isKnownMountOption);

@@ -32,7 +32,7 @@ import { present } from '../../shared/values.js';
 import { warnOfStart } from '../../shared/with-pool.js';
 
 export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
-  span: 'named',
+  clusterName: 'first',
   takes: {
     ...POOL,
     '<MOUNTPOINT>': 'a directory without files',

@@ -326,6 +326,7 @@ export function hostUnit(cluster: string, options: UnitOptions): string {
     'Type=notify',
     'NotifyAccess=main',
     environmentLines(options),
+    credentialLines({ ...options, pool: cluster }),
     `ExecStart=${commandLine(options.command)}`,
     'Restart=on-failure',
     'RestartSec=3s',

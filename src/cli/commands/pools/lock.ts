@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { realpath, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
+import type { Place } from '../../../admin/api/paths.js';
 import type { LockReport } from '../../../admin/locks/operations.js';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
@@ -23,7 +24,7 @@ const BYPASS_HINT =
   'Add --bypass-governance to shorten or clear a retention in governance mode, or to turn it into compliance mode.';
 
 export const lock = remoteCommand('lock', 'protect a file or a tree from any change until a time, or show its lock', {
-  span: 'found',
+  clusterName: 'whole',
   takes: {
     ...ON_POOL,
     '<PATH>': poolPath('a file or directory on a mounted pool or in POOL'),
@@ -55,7 +56,7 @@ until the end. A legal hold lasts until it is turned off.`,
     '/srv/backup/2031-05 --clear --bypass-governance',
     'photos /2031 --legal-hold on',
   ],
-}).action(async ({ context, output }, { pool: named, path, until, compliance, clear, legalHold, bypassGovernance }) => {
+}).action(async ({ context }, { pool: named, path, until, compliance, clear, legalHold, bypassGovernance }) => {
   if (until === undefined && compliance) refuse('EINVAL', '--compliance needs --until');
   if (until === undefined && !clear && bypassGovernance) {
     refuse('EINVAL', '--bypass-governance needs --until or --clear');
@@ -69,27 +70,34 @@ until the end. A legal hold lasts until it is turned off.`,
   const isHeld = legalHold === undefined ? undefined : legalHold === 'on';
   const wanted = { retention, legalHold: isHeld, bypassGovernance };
 
-  const verb = changes ? 'lock-set' : 'lock-show';
-  await withPath(context, named, path, verb, async ({ client, pool, place, path: absolute }) => {
-    const before = await client.request({ verb: 'lock-show', ...place });
-    if (!changes) {
-      print(output, path, before, undefined);
-      return output.result({ pool, path: absolute, ...before });
-    }
+  const requestFor = (place: Place): ControlRequest =>
+    changes ? { verb: 'lock-set', ...place, lock: wanted } : { verb: 'lock-show', ...place };
+  await withPath(
+    context,
+    named,
+    path,
+    requestFor,
+    async ({ session: { output }, client, pool, place, path: absolute }) => {
+      const before = await client.request({ verb: 'lock-show', ...place });
+      if (!changes) {
+        print(output, path, before, undefined);
+        return output.result({ pool, path: absolute, ...before });
+      }
 
-    const name = named === undefined ? await nameOf(path) : undefined;
-    const totals = await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before);
-    const report = await client.request({ verb: 'lock-show', ...place });
-    if (totals.refused > 0) {
-      const entries = plural(totals.refused, 'entry', 'entries');
-      const others = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.`;
-      const hint = bypassGovernance ? others : `${others} ${BYPASS_HINT}`;
-      const message = `the lock of ${entries} was not changed: ${totals.refusal ?? ''}`;
-      throw new OperatingError('EPERM', message, { path, hint });
-    }
-    print(output, path, report, totals);
-    output.result({ pool, path: absolute, ...report, changed: totals.changed, unchanged: totals.unchanged });
-  });
+      const name = named === undefined ? await nameOf(path) : undefined;
+      const totals = await change(output, client, path, { verb: 'lock-set', ...place, name, lock: wanted }, before);
+      const report = await client.request({ verb: 'lock-show', ...place });
+      if (totals.refused > 0) {
+        const entries = plural(totals.refused, 'entry', 'entries');
+        const others = `${plural(totals.changed, 'other lock was', 'other locks were')} changed.`;
+        const hint = bypassGovernance ? others : `${others} ${BYPASS_HINT}`;
+        const message = `the lock of ${entries} was not changed: ${totals.refusal ?? ''}`;
+        throw new OperatingError('EPERM', message, { path, hint });
+      }
+      print(output, path, report, totals);
+      output.result({ pool, path: absolute, ...report, changed: totals.changed, unchanged: totals.unchanged });
+    },
+  );
 });
 
 /** Returns the directory and the name that `path` leads to. A file with several names is recorded under this one. */

@@ -5,8 +5,7 @@ import { ignoreFailure, refuse } from '../../../base/errors.js';
 import type { Context } from '../../shared/context.js';
 import { invalid, parseOwnerId, type Given } from '../../shared/parameters.js';
 
-/** The daemon applies these quotas to all partitions. */
-const HOLDER = { replacesPath: true, span: 'first' } as const;
+const HOLDER = { replacesPath: true } as const;
 
 export const HOLDERS = {
   '--bucket <BUCKET>': {

@@ -2,6 +2,7 @@
  * `ostraka quota`: sets, shows and clears limits on the bytes and inodes of a directory tree, a bucket, an S3 user, a
  * uid or a gid.
  */
+import type { Place } from '../../../admin/api/paths.js';
 import type { Client } from '../../../admin/operations.js';
 import { allPages, directoryQuotas } from '../../../admin/paging.js';
 import type { QuotaReport } from '../../../admin/quotas/operations.js';
@@ -13,7 +14,8 @@ import { formatBytes, parseSize } from '../../../base/values/size.js';
 import type { QuotaUsage } from '../../../admin/monitoring/api/quota-report.js';
 import { isNearlyFull, usedShare } from '../../../admin/monitoring/api/quota-share.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
-import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { noun, remoteCommand, type Session, sessionOf } from '../../shared/command.js';
+import { forPartitions, inEachPartition } from '../../shared/each-partition.js';
 import { allPools } from '../../shared/health.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { invalid, poolPath } from '../../shared/parameters.js';
@@ -63,7 +65,7 @@ Usage is always exact, even after a crash. "ostraka check" verifies it.`,
   },
 ).of([
   remoteCommand('set', 'set or change the limits of a directory tree, a bucket, an S3 user, a uid or a gid', {
-    span: 'found',
+    clusterName: 'whole',
     takes: {
       ...ON_POOL,
       ...DIR,
@@ -101,71 +103,86 @@ hard link from one quota into another also fails with EXDEV.`,
       'photos --bucket scans --bytes 1T',
       'photos --uid 1000 --bytes 50G',
     ],
-  }).action(async ({ context, output }, { pool, dir = '', bytes, inodes, wait = true, ...given }) => {
+  }).action(async ({ context }, { pool, dir = '', bytes, inodes, wait = true, ...given }) => {
     if (bytes === undefined && inodes === undefined) {
       refuse('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
     }
     const holder = await holderOf(context, given);
     const limits = { bytes, inodes };
-    const set =
-      holder === undefined
-        ? await setDirectory(context, pool, dir, limits, wait)
-        : await setHolder(context, holder, limits, wait);
-    if (output.wantsJson) output.json(set);
-    else print(output, [set], '');
+    if (holder === undefined) return setDirectory(context, pool, dir, limits, wait);
+    return forHolder(context, async (own) => printSet(own.output, await setHolder(own, holder, limits, wait)));
   }),
   remoteCommand(
     'show',
     'show the quotas of the directories around a path, innermost first, or that of a bucket or an owner',
     {
-      span: 'found',
+      clusterName: 'whole',
       takes: { ...ON_POOL, '[DIR]': poolPath('a directory or file on a mounted pool or in POOL'), ...HOLDERS },
       examples: ['/srv/photos/raw', 'photos --user ann'],
     },
-  ).action(async ({ context, output }, { pool, dir = '', ...given }) => {
+  ).action(async ({ context }, { pool, dir = '', ...given }) => {
     const holder = await holderOf(context, given);
     if (holder !== undefined) {
-      const usage = await context.read((client) => usageOf(client, holder));
-      print(output, usage, `There is no quota for ${holder.kind} ${holder.name}.`);
-      return;
+      return forHolder(context, async ({ output, read }) => {
+        const usage = await read((client) => usageOf(client, holder));
+        print(output, usage, `There is no quota for ${holder.kind} ${holder.name}.`);
+      });
     }
-    const { quotas } = await withPath(context, pool, dir, 'quota-show', ({ client, place }) =>
-      client.request({ verb: 'quota-show', ...place }),
-    );
-    print(output, quotas, `No quota applies to ${dir}.`);
+    const requestFor = (place: Place) => ({ verb: 'quota-show', ...place }) as const;
+    await withPath(context, pool, dir, requestFor, async ({ session, client, place }) => {
+      const { quotas } = await client.request(requestFor(place));
+      print(session.output, quotas, `No quota applies to ${dir}.`);
+    });
   }),
   remoteCommand('list', 'list the quotas of a pool, mounted or not; without NAME, those of all mounted pools', {
-    span: 'each',
+    clusterName: 'whole',
     takes: { '[NAME]': 'the pool', '--all': 'with --json: add the quotas that have no path, as the table does' },
     examples: ['photos', 'photos --all --json'],
   }).action(async ({ context, output, remote, title }, { pool, all: wantsAll = !output.wantsJson }) => {
     const read = async (client: Client): Promise<readonly Shown[]> =>
       wantsAll ? allQuotas(client, output) : directoryQuotas(client);
+    const empty = 'There are no quotas. Create one with "ostraka quota set".';
+    if (pool !== undefined) {
+      const show = async (own: Session, client: Client): Promise<void> => print(own.output, await read(client), empty);
+      return forPartitions(context, { verb: 'quota-list', from: 0 }, show, { quiet: true });
+    }
     const found: Shown[] = [];
     const isShown = ({ mountpoint }: StatusReport): boolean => mountpoint !== null || remote !== undefined;
-    const reports = pool === undefined ? await allPools(context, true) : [];
-    const names = pool === undefined ? reports.filter(isShown).map((each) => each.pool) : [pool];
+    const reports = await allPools(context, true);
+    const names = reports.filter(isShown).map((each) => each.pool);
     for (const name of names) {
       const quotas = await withPool(context, name, title, read, { quiet: true });
       found.push(...quotas);
     }
-    print(output, found, 'There are no quotas. Create one with "ostraka quota set".');
+    print(output, found, empty);
   }),
   remoteCommand('clear', 'remove a quota; the files are not affected', {
-    span: 'found',
+    clusterName: 'whole',
     takes: { ...ON_POOL, ...DIR, ...HOLDERS },
     help: 'Enclosing and nested quotas stay in force.',
     examples: ['/srv/photos/raw', 'photos --bucket scans'],
-  }).action(async ({ context, output }, { pool: named, dir = '', ...given }) => {
+  }).action(async ({ context }, { pool: named, dir = '', ...given }) => {
     const holder = await holderOf(context, given);
-    if (holder !== undefined) return clearHolder(context, holder);
-    await withPath(context, named, dir, 'quota-clear', async ({ client, pool, place, path }) => {
-      const { directory = place.ino } = await client.request({ verb: 'quota-clear', ...place });
+    if (holder !== undefined) return forHolder(context, (own) => clearHolder(own, holder));
+    const requestFor = (place: Place) => ({ verb: 'quota-clear', ...place }) as const;
+    await withPath(context, named, dir, requestFor, async ({ session: { output }, client, pool, place, path }) => {
+      const { directory = place.ino } = await client.request(requestFor(place));
       output.line(`Removed the quota of ${dir}.`);
       output.result({ pool, path, directory });
     });
   }),
 ]);
+
+function printSet(output: Output, set: Shown): void {
+  if (output.wantsJson) output.json(set);
+  else print(output, [set], '');
+}
+
+/** Partition 0 answers for the whole cluster. */
+function forHolder(session: Session, work: (session: Session) => Promise<void>): Promise<void> {
+  const whole = session.whole && { ...session.whole, partitions: 1 };
+  return whole === undefined ? work(session) : inEachPartition(sessionOf({ ...session, whole }), work);
+}
 
 function setDirectory(
   session: Session,
@@ -173,8 +190,9 @@ function setDirectory(
   dir: string,
   limits: Limits,
   wait: boolean,
-): Promise<QuotaReport> {
-  return withPath(session, pool, dir, 'quota-set', async ({ client, place, isDirectory }) => {
+): Promise<void> {
+  const requestFor = (place: Place) => ({ verb: 'quota-set', ...place, ...limits }) as const;
+  return withPath(session, pool, dir, requestFor, async ({ session: { output }, client, place, isDirectory }) => {
     if (isDirectory === false) {
       throw new OperatingError('ENOTDIR', `${dir} is not a directory`, {
         path: dir,
@@ -182,12 +200,12 @@ function setDirectory(
       });
     }
 
-    const set = await client.request({ verb: 'quota-set', ...place, ...limits });
+    const set = await client.request(requestFor(place));
     // The directory's own quota is the innermost one.
     let own = set.quotas[0];
     const ino = place.ino ?? own?.directory;
     while (own !== undefined && own.directory === ino) {
-      if (!wait || own.state === 'active') return own;
+      if (!wait || own.state === 'active') return printSet(output, own);
       await systemClock.sleep(POLL_MS);
       const shown = await client.request({ verb: 'quota-show', ino });
       own = shown.quotas[0];

@@ -1,19 +1,18 @@
 /** `ostraka snapshot rollback`: shows what it will undo, asks, and returns a tree to a snapshot. */
-import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import type { RollbackItem, RollbackState } from '../../../admin/snapshots/rollback.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { remoteCommand } from '../../shared/command.js';
+import { remoteCommand, type Session, sessionOf } from '../../shared/command.js';
+import { forPartitions } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
 import { forEach } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { shellWord } from '../../shared/shell-word.js';
-import { counterpart } from './counterpart.js';
-import { FAILURES_KEPT_MAX, sourceNames } from './snapshot-paths.js';
+import { FAILURES_KEPT_MAX, ownName, presentMountpoint, sourceNames } from './snapshot-paths.js';
 
 interface SnapshotPath {
   readonly name: string;
@@ -24,7 +23,7 @@ export const rollback = remoteCommand(
   'rollback',
   'return the pool or a directory to a snapshot, and remove what is newer',
   {
-    span: 'found',
+    clusterName: 'whole',
     takes: {
       '<POOL>': 'the pool',
       '<SNAPSHOT>': 'the snapshot',
@@ -43,22 +42,20 @@ A locked file stays. It is listed, like every path that still differs, and the
 exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday', 'photos monday --path /srv/photos/2024 --yes'],
   },
-).action(({ context, output, pool, remote, open }, { snapshot, path: given, yes }) =>
-  open(async (client) => {
-    const status = remote ? undefined : await requestStatus(client);
-    const mountpoint = status?.mountpoint ?? (await lastMountpoint(context));
-    const name = await counterpart(context, client, snapshot);
-    const target = { name, path: given === undefined ? [] : await sourceNames(given, mountpoint, snapshot) };
-    const path = `/${target.path.join('/')}`;
-    const what = target.path.length === 0 ? `pool "${pool}"` : `${path} in pool "${pool}"`;
-    if (!yes) await confirm(output, client, target, what);
-
+).action(async (session, { snapshot, path: given, yes }) => {
+  const mountpoint = (await presentMountpoint(session)) ?? (await lastMountpoint(session));
+  const target = { name: snapshot, path: given === undefined ? [] : await sourceNames(given, mountpoint, snapshot) };
+  const path = `/${target.path.join('/')}`;
+  if (!yes) await confirm(session, target);
+  await forPartitions(session, { verb: 'snapshot-rollback', ...target }, async ({ context, output, pool }, client) => {
+    const name = ownName(context, snapshot);
+    const what = subjectOf(pool, target);
     const { state, failures, omissions } = await rollBack(output, client, target);
     const { present, restored, removed, moved, failed, omitted } = state;
     output.line(`Rolled ${what} back to snapshot "${name}": ${totalsText(state).join(', ')}.`);
     const only = target.path.length === 0 ? '' : ` --path ${shellWord(target.path.join('/'))}`;
     // The pool of partition 0 has the name of the cluster, which may stand for all partitions.
-    const own = context.partitions === 'one' && !/\.\d+$/.test(pool) ? `${pool}.0` : pool;
+    const own = context.partitions === 'one' && pool === session.pool ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
     output.result({
       pool,
@@ -76,11 +73,15 @@ exit code is then 1. If the command is interrupted, run it again.`,
     if (failed === 0) return;
     output.warning(`${plural(failed, 'path')} could not be rolled back.`);
     process.exitCode = exitCodes.failed.code;
-  }),
-);
+  });
+});
 
-/** The summary goes to standard error with the question. @throws OperatingError EINVAL without a terminal; ECANCELED */
-async function confirm(output: Output, client: Client, target: SnapshotPath, what: string): Promise<void> {
+function subjectOf(pool: string, { path }: SnapshotPath): string {
+  return path.length === 0 ? `pool "${pool}"` : `/${path.join('/')} in pool "${pool}"`;
+}
+
+async function printSummary({ output, pool }: Session, client: Client, target: SnapshotPath): Promise<void> {
+  const what = subjectOf(pool, target);
   let counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   for await (const { state, done } of taskPages(client, { verb: 'snapshot-rollback-summary', ...target })) {
     counts = state;
@@ -95,6 +96,18 @@ async function confirm(output: Output, client: Client, target: SnapshotPath, wha
   output.note(`  revert ${plural(counts.changed, 'changed path')}`);
   output.note(`  bring back ${plural(counts.removed, 'removed path')}`);
   output.note(`  move back ${plural(counts.renamed, 'renamed path')}`);
+}
+
+/** The summary goes to standard error with the question. @throws OperatingError EINVAL without a terminal; ECANCELED */
+async function confirm(session: Session, target: SnapshotPath): Promise<void> {
+  const { output } = session;
+  // The JSON document and the exit code are those of the rollback.
+  const summary = sessionOf({ ...session, output: output.forPart() });
+  await forPartitions(summary, { verb: 'snapshot-rollback-summary', ...target }, (own, client) =>
+    printSummary(own, client, target),
+  );
+  process.exitCode = undefined;
+  if (summary.unlocked !== undefined) session.unlocked = summary.unlocked;
   output.note('Buckets and their versions are rolled back too. A new snapshot keeps the present state.');
   if (!output.interactive) {
     refuse('EINVAL', 'there is no terminal to ask, so nothing was changed', 'To confirm, add --yes.');

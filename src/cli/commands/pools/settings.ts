@@ -21,7 +21,7 @@ import type { Work } from '../../shared/with-pool.js';
 const HELP_TEXT_COLUMNS = 76;
 
 export const settings = remoteCommand('settings', "show or change a pool's settings", {
-  span: 'defines',
+  clusterName: 'whole',
   takes: { ...POOL, '[KEY[=VALUE]...]': 'settings to show, or to change' },
   help: `
 Settings are stored on the pool's disks and move with them. If the pool is not

@@ -1,10 +1,13 @@
 /** What `snapshot restore` and `snapshot rollback` share: how they read paths, and how many they report. */
 import { isAbsolute } from 'node:path';
 import { OperatingError } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
+import type { Session } from '../../shared/command.js';
 import { inPool } from '../../shared/path-on-pool.js';
+import { askDaemon } from '../../shared/with-pool.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
 export const FAILURES_KEPT_MAX = 1000;
@@ -34,4 +37,19 @@ export async function targetNames(text: string, mountpoint: string | undefined, 
     });
   }
   return names;
+}
+
+/** Returns the name that this partition's part of a snapshot has. */
+export function ownName({ part, output }: Session, name: string): string {
+  const own = part?.fields?.name;
+  if (typeof own !== 'string' || own === name) return name;
+  output.note(`Its schedule has named that snapshot "${own}".`);
+  return own;
+}
+
+/** Returns where the pool is mounted on this machine. It does not open the pool. */
+export async function presentMountpoint(session: Session): Promise<string | undefined> {
+  if (session.remote !== undefined) return undefined;
+  const answer = await askDaemon(session, session.pool, { verb: 'writers' }).catch(ignoreCodes('ECONNRESET'));
+  return answer?.mountpoint ?? undefined;
 }

@@ -1,5 +1,5 @@
 /** `ostraka snapshot`: takes, compares, restores, holds, schedules and deletes the snapshots of a pool. */
-import { requestStatus } from '../../../admin/client/pool-status.js';
+import { isNotHere } from '../../../admin/api/fan-out.js';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
 import type {
@@ -16,25 +16,18 @@ import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../engine/durability/jobs/progress.js';
 import type { RestoreProgress } from '../../../engine/namespace/api/snapshots.js';
-import {
-  NO_SCHEDULE,
-  PERIODS,
-  timeName,
-  type Schedule,
-  type ScheduleChange,
-} from '../../../pool/jobs/snapshot-schedule.js';
+import { NO_SCHEDULE, PERIODS, type Schedule, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
+import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { parseUntil, invalid, poolPath } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
 import { scheduleText } from '../reports.js';
-import { formatTime, nowSeconds, present } from '../../shared/values.js';
-import { ALL_PARTITIONS, inPartitions, partitionPools } from '../whole-cluster.js';
-import { counterpart, findSnapshot } from './counterpart.js';
+import { formatTime, present } from '../../shared/values.js';
 import { rollback } from './rollback.js';
-import { FAILURES_KEPT_MAX, sourceNames, targetNames } from './snapshot-paths.js';
+import { FAILURES_KEPT_MAX, ownName, presentMountpoint, sourceNames, targetNames } from './snapshot-paths.js';
 
 const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
 const HEADINGS = ['SNAPSHOT', 'TAKEN', 'FREES', 'BY', 'HELD UNTIL'];
@@ -58,11 +51,10 @@ Example:
   ostraka snapshot restore photos monday /srv/photos/2024`,
 }).of([
   remoteCommand('create', 'take a snapshot', {
-    span: 'own',
+    clusterName: 'whole',
     takes: {
       '<POOL>': 'the pool',
       '[SNAPSHOT]': 'its name; the default is the time in UTC, such as 2031-05-17T14-30-00Z',
-      ...ALL_PARTITIONS,
     },
     help: `
 The snapshot includes every file that was closed or synced before the command.
@@ -71,19 +63,24 @@ It is durable when the command returns.
 With --all, each partition takes a snapshot of the same name. They do not show
 exactly the same moment, and if one partition fails, the others keep theirs.`,
     examples: ['photos', 'photos before-upgrade'],
-  }).action(async ({ context, output, pool, ask }, { snapshot: name, all }) => {
-    if (all) return createAll(context, name ?? timeName(nowSeconds(), () => false));
-    const created = await ask({ verb: 'snapshot-create', name });
-    output.line(`Created snapshot "${created.name}" of pool "${pool}".`);
+  }).action((session, { snapshot: name }) => {
+    const request = { verb: 'snapshot-create', name } as const;
+    const show: Show = async ({ output, pool }, client) => {
+      const created = await client.request(request);
+      output.result({ pool, ...created });
+      output.line(`Created snapshot "${created.name}" of pool "${pool}".`);
+    };
+    return forPartitions(session, request, show, { isBrief: true });
   }),
   remoteCommand('list', 'list the snapshots, and the space that deleting each would free', {
-    span: 'own',
-    takes: { '<POOL>': 'the pool', ...ALL_PARTITIONS },
+    clusterName: 'whole',
+    takes: { '<POOL>': 'the pool' },
     help: `
 FREES is the file data that deleting only this snapshot would free, before
 redundancy. Data that several snapshots hold is counted for none of them.
 "ostraka status" shows what they all hold together.`,
-  }).action(async ({ context, output, read }, { all }) => {
+  }).action(async ({ context, output, read, whole }) => {
+    const all = whole !== undefined;
     const found = all ? await listAll(context) : await read((client) => listSnapshots(output, client));
     if (!all) {
       output.list(found, 'There are no snapshots. Take one with "ostraka snapshot create".', HEADINGS, rowOf, [2]);
@@ -93,7 +90,7 @@ redundancy. Data that several snapshots hold is counted for none of them.
     }
   }),
   remoteCommand('diff', 'list what changed since a snapshot, or between two', {
-    span: 'found',
+    clusterName: 'whole',
     takes: { '<POOL>': 'the pool', '<A>': 'a snapshot', '[B]': 'a later snapshot; the default is the present state' },
     help: `
 Each line starts with added, changed, removed or renamed. Paths start at the
@@ -104,15 +101,16 @@ turn the earlier tree into the later one. A swap goes through a temporary name.
 has two lines. The files in a renamed directory have none. A changed file with
 hard links has a line for each name.`,
     examples: ['photos monday', 'photos monday tuesday | grep ^removed'],
-  }).action(({ context, output, read }, { a, b }) =>
-    read(async (client) => {
-      const from = await counterpart(context, client, a);
-      const to = b ? await counterpart(context, client, b) : b;
-      return diff(output, client, from, to);
-    }),
+  }).action((session, { a: from, b: to }) =>
+    forPartitions(
+      session,
+      { verb: 'snapshot-diff', from, to },
+      ({ output }, client) => diff(output, client, from, to),
+      { quiet: true },
+    ),
   ),
   remoteCommand('restore', 'put a file or a tree from a snapshot back into the pool', {
-    span: 'found',
+    clusterName: 'whole',
     takes: {
       ...SNAPSHOT,
       '<PATH>': poolPath('the file or directory to restore'),
@@ -136,18 +134,25 @@ leads into the mount, and otherwise at the pool's root. / is the entire pool.
 A path that cannot be restored, such as that of a locked file, is reported, and
 the exit code is then 1. If the command is interrupted, run it again.`,
     examples: ['photos monday /srv/photos/2024', 'photos monday 2024/a.jpg --to 2024/a-monday.jpg'],
-  }).action(({ context, output, pool, remote, open }, { oldPermissions, ...given }) =>
-    open(async (client) => {
-      const status = remote ? undefined : await requestStatus(client);
-      const mounted = status?.mountpoint;
-      const mountpoint = mounted ?? (await lastMountpoint(context));
-      const path = await sourceNames(given.path, mountpoint, given.snapshot);
-      const name = await counterpart(context, client, given.snapshot);
-      const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !remote);
-      const request = { verb: 'snapshot-restore', name, path, to, oldPermissions, omissions: true } as const;
+  }).action(async (session, { oldPermissions, ...given }) => {
+    const mounted = await presentMountpoint(session);
+    const mountpoint = mounted ?? (await lastMountpoint(session));
+    const path = await sourceNames(given.path, mountpoint, given.snapshot);
+    const to = given.to === undefined ? path : await targetNames(given.to, mountpoint, !session.remote);
+    const request = {
+      verb: 'snapshot-restore',
+      name: given.snapshot,
+      path,
+      to,
+      oldPermissions,
+      omissions: true,
+    } as const;
+    await forPartitions(session, request, async ({ context, output, pool }, client) => {
+      const name = ownName(context, given.snapshot);
       const { failures, omissions, ...totals } = await restore(output, client, request);
 
-      const destination = [mounted ?? '', ...to].join('/') || '/';
+      const top = pool === session.pool ? mounted : undefined;
+      const destination = [top ?? '', ...to].join('/') || '/';
       output.line(`Restored ${totalsText(totals).join(', ')}, at ${destination}.`);
       output.result({
         pool,
@@ -161,7 +166,7 @@ the exit code is then 1. If the command is interrupted, run it again.`,
       if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl')) {
         output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
       }
-      if (context.siblings !== undefined && omissions.some(({ kind }) => kind === 'part')) {
+      if (context.part !== undefined && omissions.some(({ kind }) => kind === 'part')) {
         output.warning('To get all keys in one place, create a bucket, and give --to /BUCKET.');
         process.exitCode ??= exitCodes.incomplete.code;
       }
@@ -169,26 +174,21 @@ the exit code is then 1. If the command is interrupted, run it again.`,
         output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
         process.exitCode = exitCodes.failed.code;
       }
-
-      // A later partition may bring back a bucket that this one could not. A second pass then writes the keys there.
-      // `runInPartitions` makes that pass if the partitions return different marks.
-      const lacksBucket = given.to === undefined && omissions.some(({ kind }) => kind === 'bucket');
-      return lacksBucket ? 'bucket missing' : 'no bucket missing';
-    }),
-  ),
+    });
+  }),
   rollback,
   remoteCommand('delete', 'delete a snapshot, and free the space that only it holds', {
-    span: 'own',
-    takes: { ...SNAPSHOT, ...ALL_PARTITIONS },
+    clusterName: 'whole',
+    takes: SNAPSHOT,
     help: `
 The command returns when the snapshot's space is free. It works on a full pool.
 If it is interrupted after the snapshot has disappeared, the daemon frees the
 rest in the background, or at its next start.`,
     examples: ['photos monday'],
-  }).action(async ({ context, output, pool, open }, { snapshot: name, all }) => {
-    if (all) {
-      return whereFound(context, name, 'is deleted', async (client) => {
-        const deletion = await deleteSnapshot(output, client, name);
+  }).action(async ({ context, output, pool, open, whole }, { snapshot: name }) => {
+    if (whole !== undefined) {
+      return whereFound(context, { verb: 'snapshot-delete', name }, 'is deleted', async (client, own) => {
+        const deletion = await deleteSnapshot(own, client, name);
         return { freed_bytes: deletion.done_bytes };
       });
     }
@@ -197,11 +197,10 @@ rest in the background, or at its next start.`,
     output.result({ pool, name, freed_bytes: freed });
   }),
   remoteCommand('hold', 'prevent the deletion of a snapshot until a given time', {
-    span: 'own',
+    clusterName: 'whole',
     takes: {
       ...SNAPSHOT,
       '--until <TIME>': { about: 'the end of the hold, such as 2031-05-17 or 30d', required: true, parse: parseUntil },
-      ...ALL_PARTITIONS,
     },
     help: `
 Until that time, neither a command nor the schedule can delete the snapshot,
@@ -209,17 +208,16 @@ even if the pool is full. A hold can be extended, but NEVER shortened.
 
 TIME is a date, a date and time, or a duration from now.`,
     examples: ['photos monday --until 30d', 'photos monday --until "2031-05-17 14:30"'],
-  }).action(async ({ context, output, ask }, { snapshot: name, until, all }) => {
-    if (all) {
-      return whereFound(context, name, `is held until ${formatTime(until)}`, (client) =>
-        client.request({ verb: 'snapshot-hold', name, until }),
-      );
+  }).action(async ({ context, output, ask, whole }, { snapshot: name, until }) => {
+    const request = { verb: 'snapshot-hold', name, until } as const;
+    if (whole !== undefined) {
+      return whereFound(context, request, `is held until ${formatTime(until)}`, (client) => client.request(request));
     }
-    await ask({ verb: 'snapshot-hold', name, until });
+    await ask(request);
     output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
   }),
   remoteCommand('schedule', 'take and delete snapshots automatically', {
-    span: 'own',
+    clusterName: 'whole',
     takes: {
       '<POOL>': 'the pool',
       '--hourly <NUMBER>': keeps('hours'),
@@ -228,7 +226,6 @@ TIME is a date, a date and time, or a duration from now.`,
       '--monthly <NUMBER>': keeps('months'),
       '--yearly <NUMBER>': keeps('years'),
       '--off': 'end the schedule, and keep its snapshots',
-      '--all': 'in a cluster: all partitions, also those that are added later',
     },
     help: `
 Without options, the command shows the schedule. A count that is not given stays
@@ -248,7 +245,7 @@ a count deletes snapshots at once. --off keeps them all.`,
     let counts: ScheduleChange | undefined;
     if (given.off) counts = NO_SCHEDULE;
     else if (wanted.length > 0) counts = Object.fromEntries(wanted);
-    if (given.all) return scheduleAll(context, counts);
+    if (context.whole !== undefined) return scheduleAll(context, counts);
 
     const request = { verb: 'snapshot-schedule', counts } as const;
     const { schedule, failure, unmounted } = await open(
@@ -281,27 +278,26 @@ function printSchedule(
 
 async function scheduleAll(session: Session, counts: ScheduleChange | undefined): Promise<void> {
   // The default comes first, so that a partition that is added meanwhile gets the change in one way or the other.
-  if (counts !== undefined) {
-    // This refuses a name that is not that of a cluster.
-    await partitionPools(session);
-    await session.send({ verb: 'snapshot-schedule-default', counts });
-  }
-  const reports = await inPartitions(session, async (client) => {
-    const { schedule, failure } = await client.request({ verb: 'snapshot-schedule', counts });
-    return { ...schedule, failure };
-  });
-  for (const report of reports) printSchedule(session.output, report, counts !== undefined);
+  if (counts !== undefined) await session.send({ verb: 'snapshot-schedule-default', counts });
+  const request = { verb: 'snapshot-schedule', counts } as const;
+  const show: Show = async ({ output, pool }, client) => {
+    const { schedule, failure } = await client.request(request);
+    output.result({ ...schedule, failure });
+    printSchedule(output, { pool, ...schedule, failure }, counts !== undefined);
+  };
+  await forPartitions(session, request, show, { isBrief: true });
 }
 
-async function createAll({ context, output }: Session, name: string): Promise<void> {
-  const created = await inPartitions(context, (client) => client.request({ verb: 'snapshot-create', name }));
-  output.lines(created.map(({ pool }) => `Created snapshot "${name}" of pool "${pool}".`));
-}
-
-async function listAll({ context, output }: Session): Promise<ListedSnapshot[]> {
-  const lists = await inPartitions(context, async (client) => ({ snapshots: await listSnapshots(output, client) }));
+async function listAll(session: Session): Promise<ListedSnapshot[]> {
+  const lists: { pool: string; snapshots: ListedSnapshot[] }[] = [];
+  const collect: Show = async ({ output, pool }, client) => {
+    const snapshots = await listSnapshots(output, client);
+    output.result({ snapshots });
+    lists.push({ pool, snapshots });
+  };
+  await forPartitions(session, { verb: 'snapshot-list', sizes: true }, collect, { isBrief: true });
   const rows = lists.flatMap(({ pool, snapshots }) => snapshots.map((each) => [pool, ...rowOf(each)]));
-  output.table(['POOL', ...HEADINGS], rows, [3]);
+  session.output.table(['POOL', ...HEADINGS], rows, [3]);
   return lists.flatMap(({ snapshots }) => snapshots);
 }
 
@@ -310,21 +306,25 @@ async function listAll({ context, output }: Session): Promise<ListedSnapshot[]> 
  * be repeated.
  */
 async function whereFound(
-  { context, output }: Session,
-  name: string,
+  session: Session,
+  request: ControlRequest<'snapshot-delete' | 'snapshot-hold'>,
   outcome: string,
-  work: (client: Client) => Promise<object>,
+  work: (client: Client, output: Output) => Promise<object>,
 ): Promise<void> {
-  const results = await inPartitions(context, async (client) => {
-    const existing = await findSnapshot(client, name);
-    if (existing === undefined) return { name, found: false };
-    const result = await work(client);
-    return { name, found: true, ...result };
-  });
-  output.lines(
-    results.map(({ pool, found }) => `Snapshot "${name}" of pool "${pool}" ${found ? outcome : 'does not exist'}.`),
-  );
-  if (!results.some(({ found }) => found)) process.exitCode ??= exitCodes.missing.code;
+  let wasFound = false;
+  const show: Show = async ({ output, pool, part }, client) => {
+    const own = part?.fields?.name;
+    const name = typeof own === 'string' ? own : request.name;
+    const result = await work(client, output).catch((thrown: unknown) => {
+      if (!isNotHere(asOperatingError(thrown))) throw thrown;
+    });
+    const found = result !== undefined;
+    wasFound ||= found;
+    output.result({ name, found, ...result });
+    output.line(`Snapshot "${name}" of pool "${pool}" ${found ? outcome : 'does not exist'}.`);
+  };
+  await forPartitions(session, request, show, { isBrief: true, showsAbsent: true });
+  if (!wasFound) process.exitCode ??= exitCodes.missing.code;
 }
 
 function parseKept(text: string, option: string): number {
@@ -444,11 +444,12 @@ async function restore(
       if (!done) output.progress('restore', { details: [...totalsText(state), `${rate} files/s`] });
     }
   } catch (thrown) {
-    const { code, message, path, hint } = asOperatingError(thrown);
+    const { code, message, path, hint, subcode } = asOperatingError(thrown);
     if (code === 'ENOENT' && hint === undefined && totals.files === 0) {
       throw new OperatingError(code, message, {
         path: `/${request.path.join('/')}`,
         hint: "That is the path from the pool's root.",
+        subcode,
       });
     }
     if ((code === 'EISDIR' || code === 'ENOTDIR') && hint === undefined && totals.files === 0) {

@@ -13,7 +13,8 @@ import { plural } from '../../../base/plural.js';
 import { decodeName } from '../../../base/printable.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { Progress } from '../../../engine/durability/jobs/progress.js';
-import { command } from '../../shared/command.js';
+import { command, type Session } from '../../shared/command.js';
+import { inEachPartition } from '../../shared/each-partition.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
 import { ticking } from '../../shared/progress.js';
@@ -23,9 +24,11 @@ const FSYNCS_IN_FLIGHT = 4;
 const PROGRESS_INTERVAL_MS = 1000;
 
 export const sync = command('sync', 'wait until everything written so far is durable on the disks', {
-  span: 'each',
+  clusterName: 'whole',
   takes: POOL,
-}).action(async ({ folders, output, pool }) => {
+}).action((session) => inEachPartition(session, syncPool));
+
+async function syncPool({ folders, output, pool }: Session): Promise<void> {
   const definition = await readDefinition(folders, pool);
   await withDaemon(folders, definition, async (client) => {
     if (client === undefined) {
@@ -43,7 +46,7 @@ export const sync = command('sync', 'wait until everything written so far is dur
   });
   output.line(`Everything written to pool "${pool}" so far is durable.`);
   output.result({ pool: definition.name, durable: true });
-});
+}
 
 /**
  * Syncs all the files, even if some fail, and resolves with the failures.

@@ -15,21 +15,21 @@ import { withPath, ON_POOL } from '../../shared/path-on-pool.js';
 const SHOWN_MAX = 40;
 
 export const where = remoteCommand('where', 'show which disks a file is on, shard by shard', {
-  span: 'found',
+  clusterName: 'whole',
   takes: {
     ...ON_POOL,
     '<FILE>': poolPath('a file on a mounted pool or in POOL'),
     '--json': 'print all blobs as JSON with stable field names',
   },
   examples: ['/srv/photos/film.mkv', 'photos /film.mkv'],
-}).action(async ({ context, output }, { pool: named, file }) => {
-  const found = await withPath(context, named, file, 'where', async ({ client, pool, place }) => {
-    const answer = await ask(client, place);
-    return { pool, ...answer };
+}).action(async ({ context }, { pool: named, file }) => {
+  const requestFor = (place: Place) => ({ verb: 'where', ...place, from: 0 }) as const;
+  await withPath(context, named, file, requestFor, async ({ session: { output }, client, pool, place }) => {
+    const found = await ask(client, place);
+    const { fileBytes, storedBytes } = sizesOf(found.blobs);
+    output.result({ file, pool, ...found, compression_ratio: compressionRatio(fileBytes, storedBytes) });
+    print(output, file, found);
   });
-  const { fileBytes, storedBytes } = sizesOf(found.blobs);
-  output.result({ file, ...found, compression_ratio: compressionRatio(fileBytes, storedBytes) });
-  print(output, file, found);
 });
 
 /** Fetches all pages and merges them into one answer. */

@@ -5,7 +5,7 @@ import { must } from '../../../base/assert.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { KeySlot, KeySlotList } from '../../../base/crypto/key-slot-format.js';
 import { createSlot, signSlots, type NewSlot } from '../../../base/crypto/key-slots.js';
-import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { KEY_BYTES, PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { newUuid, type Uuid } from '../../../base/data/ids.js';
 import { ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../../base/limits.js';
@@ -40,6 +40,17 @@ export interface PartitionStores extends PartitionInEtcd {
   readonly connect?: ConnectStore | undefined;
 }
 
+/** The operator's keys unlock partition 0. Their slots are bound to its id. */
+export interface ClusterSlots {
+  readonly poolId: Uuid;
+  readonly keySlots: KeySlotList;
+}
+
+export interface ClusterEncryption {
+  readonly clusterKeys: PoolKeys;
+  readonly slots: ClusterSlots;
+}
+
 export interface NewPartition extends PartitionStores {
   readonly partitions: number;
   readonly leaseSeconds: number;
@@ -50,8 +61,7 @@ export interface NewPartition extends PartitionStores {
   readonly disks: readonly { readonly address: string; readonly zone?: string | undefined }[];
   /** Those of partition 0, if the cluster is encrypted. */
   readonly clusterKeys?: PoolKeys | undefined;
-  /** The operator's keys, which unlock partition 0. */
-  readonly secrets?: readonly Omit<NewSlot, 'number'>[] | undefined;
+  readonly slots?: ClusterSlots | undefined;
 }
 
 export function partitionAddress(address: string, partition: number, partitions: number): string {
@@ -109,7 +119,7 @@ export async function unpublishedLog({ kv, name, partition }: PartitionInEtcd): 
   );
 }
 
-function formMembership({ name, partition, partitions, code, disks }: NewPartition): Membership {
+function formMembership({ name, partition, partitions, code, disks, slots }: NewPartition): Membership {
   const member = (number: number, role: Member['role'], directory: string, zone: string | undefined): Member => ({
     number,
     role,
@@ -128,7 +138,7 @@ function formMembership({ name, partition, partitions, code, disks }: NewPartiti
   return {
     epoch: 0,
     version: 1,
-    poolId: newUuid(systemRandom),
+    poolId: partition === 0 && slots !== undefined ? slots.poolId : newUuid(systemRandom),
     poolName,
     k: code.k,
     m: code.m,
@@ -140,14 +150,29 @@ function formMembership({ name, partition, partitions, code, disks }: NewPartiti
 type PlacedPartition = Omit<NewPartition, 'code' | 'disks'>;
 
 async function formKeySlots(
-  { clusterKeys, partition, secrets = [] }: PlacedPartition,
+  { clusterKeys, partition, slots }: PlacedPartition,
   poolId: Uuid,
 ): Promise<KeySlotList | undefined> {
   if (clusterKeys === undefined) return undefined;
+  if (partition === 0) return must(slots, 'an encrypted cluster has key slots').keySlots;
   const keys = must(partitionKeys(clusterKeys, partition), 'the cluster is encrypted');
-  const wanted =
-    partition === 0 ? secrets : [{ kind: 'key-file' as const, secret: partitionSecret(clusterKeys, partition) }];
+  return slotsFor(keys, poolId, [{ kind: 'key-file', secret: partitionSecret(clusterKeys, partition) }]);
+}
 
+/** Makes a cluster's master key, and a slot for each of the operator's keys. */
+export async function newEncryption(
+  secrets: readonly Omit<NewSlot, 'number'>[],
+  clusterKeys = new PoolKeys(systemRandom.bytes(KEY_BYTES)),
+): Promise<ClusterEncryption> {
+  const poolId = newUuid(systemRandom);
+  return { clusterKeys, slots: { poolId, keySlots: await slotsFor(clusterKeys, poolId, secrets) } };
+}
+
+async function slotsFor(
+  keys: PoolKeys,
+  poolId: Uuid,
+  wanted: readonly Omit<NewSlot, 'number'>[],
+): Promise<KeySlotList> {
   const slots: KeySlot[] = [];
   for (const secret of wanted) {
     const numbered = { ...secret, number: slots.length + 1 };

@@ -3,16 +3,17 @@
  * partitions, keeps the bucket map and the accounts in step, and completes the control requests that concern more than
  * this partition.
  */
+import { completeAnswers, fanOut, meaningFailure } from '../../../admin/api/fan-out.js';
 import type { NodeDependencies } from './node-dependencies.js';
 import type { RestOfCluster } from '../../../admin/api/host.js';
-import type { AnyRequest, Asked } from '../../../admin/api/operation.js';
+import { type AnyRequest, type Asked, isChange } from '../../../admin/api/operation.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { ControlRelay } from '../../../admin/socket/control-relay.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import type { Leadership } from '../../api/leadership.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import type { FileServer } from '../../files/file-server.js';
@@ -351,15 +352,16 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
     }
 
     if (route !== 'accounts' && 'merge' in route) {
-      const answers = [await this.#answerLocally(local)];
-      // A partition that is added meanwhile may have copied its definitions before this change.
-      let unasked = this.#others;
-      while (unasked.length > 0) {
-        const more = await Promise.all(unasked.map((each) => this.#caller.call(each, 'control', request)));
-        answers.push(...more);
-        unasked = this.#others.slice(answers.length - 1);
-      }
-      return route.merge(answers, request);
+      // This partition comes first, so that a request that it refuses changes no other.
+      const own = await this.#answerLocally(local);
+      const ask = async (each: number): Promise<unknown> => {
+        if (each === this.partition) return own;
+        return this.#caller.call(each, 'control', request).catch((thrown: unknown) => {
+          return route.unanswered?.(each, asOperatingError(thrown), request) ?? meaningFailure(thrown);
+        });
+      };
+      const coverage = await fanOut({ partitions: () => [this.partition, ...this.#others], order: 'together' }, ask);
+      return route.merge(completeAnswers(coverage, isChange(call) ? 'Repeat it for the others.' : ''), request);
     }
 
     // A bucket that is created in a partition other than 0 stays there.

@@ -4,14 +4,20 @@
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
-import { systemRandom } from '../../../base/async/clock.js';
+import type { ClusterProblem } from '../../../admin/monitoring/api/whole-cluster.js';
+import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { cipherFor } from '../../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import { SETTINGS_PREFIX } from '../../api/keys.js';
+import { MACHINES_REREAD_MS } from '../../limits.js';
+import { problemsOfCluster } from '../../registry/problems.js';
 import { decodeRecord, encodeRecord } from '../../registry/records.js';
 import { partitionsOf, readRegistry, type Registry } from '../../registry/registry.js';
-import type { HostProblem } from '../../registry/hosts.js';
+import { findHosts, hostReports } from '../../registry/hosts.js';
+import { type Machines, readMachines } from '../../registry/report.js';
 import { scopeOf } from '../../registry/scope.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../../pool/config/s3-settings.js';
@@ -125,21 +131,31 @@ export interface SharedWithLeader extends ClusterAlerts {
 }
 
 /** The view keeps its last copy of the registry, so alerts are sent even while etcd is away. */
-export function sharedWithLeader(
+export async function sharedWithLeader(
   view: WatchedCluster,
   keys: PoolKeys | undefined,
   partition: number,
-  hosts: () => readonly HostProblem[] = () => [],
-): SharedWithLeader {
+  kv: KeyValueStore,
+): Promise<SharedWithLeader> {
+  // A new leader must not wait for a dead member of etcd, so it begins with the hosts alone.
+  const found = await findHosts(kv);
+  let machines: Machines = { etcd: [], records: [], hosts: found && hostReports(found) };
+  const problems = async (): Promise<ClusterProblem[]> => {
+    const read = await readMachines(kv).catch(asOperatingError);
+    if (!(read instanceof OperatingError)) machines = read;
+    return problemsOfCluster(view.registry, read);
+  };
+  void problems();
+  repeatEvery(systemClock, MACHINES_REREAD_MS, () => problems().then(() => undefined));
   const isServed = (each: number): boolean => view.leaderOf(each) !== undefined;
   return {
     receivers: () => sharedReceivers(view.registry, keys),
     schedule: () => sharedSchedule(view.registry),
     scope: () => scopeOf(view.registry),
+    problems,
     outages: () => ({
-      nodes: [...view.registry.nodes.keys()].filter((node) => !view.registry.alive.has(node)),
       partitions: partitionsOf(view).filter((each) => !isServed(each)),
-      hosts: hosts(),
+      problems: problemsOfCluster(view.registry, machines),
       reports: view.failure === undefined && partitionsOf(view).find(isServed) === partition,
     }),
   };

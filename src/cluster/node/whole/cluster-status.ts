@@ -1,26 +1,26 @@
 /**
- * Asks the leaders of all partitions for their status. It does not wait for an election, so that one failure cannot
- * hide the rest.
+ * The one report on a whole cluster: what the leaders of its partitions say, and what etcd knows of its machines. It does
+ * not wait for an election, so that one failure cannot hide the rest.
  */
+import { fanOut } from '../../../admin/api/fan-out.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { limitWait } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import type { Peers } from '../../peers/peers.js';
-import { findHosts, hostReports, presentHosts } from '../../registry/hosts.js';
+import type { HostRecord } from '../../registry/hosts.js';
+import { laggingNodes, PROBLEMS_MAX, problemsOfCluster, zonesOfServices } from '../../registry/problems.js';
 import { partitionsOf } from '../../registry/registry.js';
-import { holderReports } from '../../registry/report.js';
+import { readMachines } from '../../registry/report.js';
 import type { WatchedCluster } from '../../registry/watch-cluster.js';
 import { backupGaps } from '../../../admin/monitoring/api/backup-gaps.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
-import type { ClusterStatus, PartitionStatus } from '../../../admin/monitoring/api/whole-cluster.js';
-import { storeIn } from '../../registry/host-stores.js';
+import type { ClusterProblem, ClusterStatus, PartitionStatus } from '../../../admin/monitoring/api/whole-cluster.js';
+import { storeIn, storesIn } from '../../registry/host-stores.js';
 
 /** A leader waits only a few seconds for a slow store. The console gives up after 30 s. */
 const STATUS_MS = 20_000;
-/** With this many for each partition, the status of the largest cluster fits into one control message. */
-const PROBLEMS_MAX = 5;
 const WORST_FIRST = ['failing', 'endangered', 'degraded', 'unknown'] as const;
 
 async function askLeader(peers: Peers, partition: number): Promise<StatusReport> {
@@ -48,94 +48,131 @@ function remainingTolerance(disksMayFail: number | null, failingStores: number):
   return Math.max(0, disksMayFail - failingStores);
 }
 
-export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
-  const { registry } = view;
-  const { config, nodes, alive } = registry;
-  // Without etcd, no partition answers either.
-  const known = view.failure === undefined ? await findHosts(kv) : undefined;
-  const hosts = known === undefined ? [] : hostReports(known);
-  // A partition learns only by reading that a store has lost shards.
-  const present = known === undefined ? [] : presentHosts(known.list);
-  const failingHosts = present.filter(({ id }) => known?.states.get(id)?.health === 'failing');
-  let reliesOnFailingStore = false;
-
-  const backupsOf = new Map<number, StatusReport['backups']>();
-  const statusOf = async (partition: number): Promise<PartitionStatus> => {
-    const leader = view.leaderOf(partition)?.name ?? null;
-    const lagging = holderReports(registry, partition)
-      .filter(({ node, state }) => state === 'behind' && node !== leader)
-      .map(({ node }) => node);
-    const place = { partition, pool: partitionName(config.name, partition), leader, lagging_nodes: lagging };
-    try {
-      const {
-        health,
-        problems,
-        used_bytes,
-        dedup,
-        objects,
-        snapshots,
-        backups,
-        disks,
-        disks_may_fail = null,
-      } = await askLeader(peers, partition);
-      const failing = failingHosts.filter((host) => storeIn({ disks }, host)?.rebuild?.state !== 'rebuilt').length;
-      if (failing > 0) reliesOnFailingStore = true;
-      backupsOf.set(partition, backups);
-      return {
-        ...place,
-        health,
-        error: null,
-        problems: problems.slice(0, PROBLEMS_MAX),
-        disks_may_fail: remainingTolerance(disks_may_fail, failing),
-        used_bytes,
-        dedup_saved_bytes: dedup?.saved_bytes ?? null,
-        objects,
-        snapshots: snapshots?.count ?? null,
-      };
-    } catch (thrown) {
-      return {
-        ...place,
-        health: 'unknown',
-        error: asOperatingError(thrown).message,
-        problems: [],
-        disks_may_fail: null,
-        used_bytes: null,
-        dedup_saved_bytes: null,
-        objects: null,
-        snapshots: null,
-      };
-    }
+/** The partitions share the real space of a host's store. A size that the operator has given is divided among them. */
+export function spaceOf(all: readonly StatusReport[], sharesStores: boolean): NonNullable<ClusterStatus['space']> {
+  const sum = (figure: (status: StatusReport) => number): number =>
+    all.reduce((total, each) => total + figure(each), 0);
+  const used_bytes = sum((each) => each.used_bytes);
+  // A leader of an earlier release does not say whether its figures are nominal.
+  if (all.some((each) => each.space_unknown === true || !each.space))
+    return { used_bytes, usable_bytes: null, free_bytes: null };
+  if (!sharesStores)
+    return { used_bytes, usable_bytes: sum((each) => each.usable_bytes), free_bytes: sum((each) => each.free_bytes) };
+  const freeNow = Math.min(...all.map((each) => each.space?.free_bytes ?? 0));
+  return {
+    used_bytes,
+    usable_bytes: Math.min(...all.map((each) => each.usable_bytes)),
+    free_bytes: freeNow + sum((each) => each.space?.reclaimable_bytes ?? 0),
   };
+}
 
-  const answers = await Promise.all(partitionsOf(view).map(statusOf));
+type Figures = Omit<PartitionStatus, 'partition' | 'pool' | 'leader' | 'lagging_nodes'>;
+
+function unanswered(error: OperatingError | undefined): Figures {
+  return {
+    health: 'unknown',
+    error: error?.message ?? 'it is being added',
+    problems: [],
+    disks_may_fail: null,
+    used_bytes: null,
+    dedup_saved_bytes: null,
+    objects: null,
+    snapshots: null,
+  };
+}
+
+/** An address tells the operator little, and has the endpoint with which the host has joined. */
+function withHostNames(message: string, status: StatusReport, records: readonly HostRecord[]): string {
+  let text = message;
+  for (const host of records) {
+    for (const { path } of storesIn(status, host)) text = text.replaceAll(path, `the store of "${host.name}"`);
+  }
+  return text;
+}
+
+function figuresOf(
+  status: StatusReport,
+  records: readonly HostRecord[],
+  failingStores: number,
+  backupGap: string | undefined,
+): Figures {
+  const problems = status.problems
+    .slice(0, PROBLEMS_MAX)
+    .map((each) => ({ ...each, message: withHostNames(each.message, status, records) }));
+  if (backupGap !== undefined) problems.push({ code: 'no-backup', health: 'degraded', message: backupGap });
+  return {
+    health: status.health === 'good' && backupGap !== undefined ? 'degraded' : status.health,
+    error: null,
+    problems,
+    disks_may_fail: remainingTolerance(status.disks_may_fail ?? null, failingStores),
+    used_bytes: status.used_bytes,
+    dedup_saved_bytes: status.dedup?.saved_bytes ?? null,
+    objects: status.objects,
+    snapshots: status.snapshots?.count ?? null,
+  };
+}
+
+export async function clusterStatus(kv: KeyValueStore, view: WatchedCluster, peers: Peers): Promise<ClusterStatus> {
+  const [read, { covered, missing }] = await Promise.all([
+    view.failure ?? readMachines(kv).catch(asOperatingError),
+    fanOut({ partitions: () => partitionsOf(view), order: 'together' }, (partition) => askLeader(peers, partition)),
+  ]);
+  const { registry } = view;
+  const { name } = registry.config;
+  const machines = read instanceof OperatingError ? undefined : read;
+  const { hosts, records = [] } = machines ?? {};
+  // A partition learns only by reading that a store has lost shards.
+  const failingHosts = records.filter((_, at) => hosts?.[at]?.health === 'failing');
+  const failingIn = (status: StatusReport): number =>
+    failingHosts.filter((host) => storeIn(status, host)?.rebuild?.state !== 'rebuilt').length;
   const gaps = backupGaps(
-    config.name,
-    answers.map(({ partition }) => backupsOf.get(partition)),
+    name,
+    partitionsOf(view).map((partition) => covered.get(partition)?.backups),
   );
-  const partitions = answers.map((each, at): PartitionStatus => {
-    const message = gaps[at];
-    if (message === undefined) return each;
-    const problems = [...each.problems, { code: 'no-backup', health: 'degraded', message } as const];
-    return { ...each, health: each.health === 'good' ? 'degraded' : each.health, problems };
+  const partitions = partitionsOf(view).map((partition): PartitionStatus => {
+    const status = covered.get(partition);
+    const figures =
+      status === undefined
+        ? unanswered(missing.get(partition))
+        : figuresOf(status, records, failingIn(status), gaps[partition]);
+    const leader = view.leaderOf(partition)?.name ?? null;
+    return {
+      partition,
+      pool: partitionName(name, partition),
+      leader,
+      lagging_nodes: laggingNodes(registry, partition),
+      ...figures,
+    };
   });
 
-  const offline = [...nodes.keys()].filter((node) => !alive.has(node));
-  const full = [...nodes.keys()].filter((node) => alive.get(node)?.full === true);
-  const hostProblems = hosts.flatMap(({ name: host, online, problems }) => {
-    const messages = online ? problems : ['It is offline.', ...problems];
+  const all = [...covered.values()];
+  const reliesOnFailingStore = all.some((status) => failingIn(status) > 0);
+  const problems = problemsOfCluster(registry, read).map((each): ClusterProblem =>
+    each.code === 'host' && !reliesOnFailingStore ? { ...each, health: 'degraded' } : each,
+  );
+  const found = [
+    ...problems.map(({ health }) => health),
+    ...partitions.map(({ health, error }) => (error === null ? health : 'failing')),
+  ];
+  const isComplete = all.length === partitions.length && machines !== undefined;
+  const zones = all.map((status) => remainingTolerance(status.survival?.zones_may_fail ?? null, failingIn(status)));
+  zones.push(isComplete ? zonesOfServices(registry, machines) : null);
+  const subjectsOf = (code: ClusterProblem['code']): string[] =>
+    problems.filter((each) => each.code === code).map(({ subject }) => subject);
+  const hostProblems = hosts?.flatMap(({ name: host, online, problems: own }) => {
+    const messages = online ? own : ['It is offline.', ...own];
     return messages.slice(0, PROBLEMS_MAX).map((message) => ({ host, message }));
   });
-
-  const impaired = [...offline, ...full, ...hostProblems, ...partitions.flatMap((each) => each.lagging_nodes)];
-  const found = partitions.map(({ health, error }) => (error === null ? health : 'failing'));
-  if (impaired.length > 0) found.push('degraded');
-  if (reliesOnFailingStore) found.push('endangered');
   return {
-    cluster: config.name,
+    cluster: name,
     health: WORST_FIRST.find((each) => found.includes(each)) ?? 'good',
-    offline_nodes: offline,
-    full_nodes: full,
-    ...(known && { host_problems: hostProblems }),
+    offline_nodes: subjectsOf('node-offline'),
+    full_nodes: subjectsOf('node-full'),
+    host_problems: hostProblems,
+    problems,
+    space: isComplete ? spaceOf(all, hosts !== undefined) : null,
+    zones_may_fail: zones.every((figure) => figure !== null) ? Math.min(...zones) : null,
+    hosts,
     partitions,
   };
 }

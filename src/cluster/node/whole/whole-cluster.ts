@@ -4,15 +4,29 @@
  */
 import type { Socket } from 'node:net';
 import type { WholeCluster } from '../../../admin/api/host.js';
+import type { Call } from '../../../admin/api/operation.js';
+import { PartitionTasks } from '../../../admin/api/partition-tasks.js';
+import { ControlClient } from '../../../admin/socket/control-client.js';
 import { limitWait, systemClock } from '../../../base/async/clock.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import type { Log } from '../../../base/log.js';
+import type { Folders } from '../../../base/user-folders.js';
+import { poolPaths } from '../../../pool/config/folders.js';
+import { storePool } from '../../../pool/config/partition-name.js';
 import type { KeyValueStore } from '../../api/key-value.js';
 import { callsOver, serveCalls, type CallServer, type Calling } from '../../partitions/calls.js';
 import type { Peers } from '../../peers/peers.js';
+import { findHosts, hostNamed, presentHosts } from '../../registry/hosts.js';
 import { checkNodesKnow } from '../../registry/node-features.js';
 import { partitionsOf, readRegistry } from '../../registry/registry.js';
 import { putScope, scopeOf } from '../../registry/scope.js';
-import { partitionFolders, serviceSocket, type Scope } from '../../../pool/config/cluster-settings.js';
+import {
+  type ClusterSettings,
+  partitionFolders,
+  type Scope,
+  serviceSocket,
+} from '../../../pool/config/cluster-settings.js';
 import { DELIVERY_TIMEOUT_MS } from '../../../admin/monitoring/alerts/limits.js';
 import {
   chooseReceivers,
@@ -42,9 +56,20 @@ import { nodeRecords, RECORDS_SERVICE, type Records, type RecordsOptions } from 
 /** The time that a node has for one call. The longest is the test of a receiver that hangs. */
 const CALL_MS = DELIVERY_TIMEOUT_MS + 10_000;
 
+const STORE_WATCH_MS = 1000;
+
+/** The node of a host offers the control socket of its store as this service. */
+export const STORE_SERVICE = 'store';
+
+/** Only a host follows a file of etcd's members. On any other node, a pool of that name is no part of the cluster. */
+export function storeSocket(folders: Folders, { name, etcd }: ClusterSettings): string | undefined {
+  return etcd.membersFile === undefined ? undefined : poolPaths(folders, storePool(name)).socket;
+}
+
 interface Options extends RecordsOptions {
   readonly kv: KeyValueStore;
   readonly peers: Peers;
+  readonly log: Log;
 }
 
 interface Gathered<T> {
@@ -53,10 +78,13 @@ interface Gathered<T> {
 }
 
 export class WholeClusterService implements WholeCluster {
+  readonly tasks: PartitionTasks;
   readonly #stopping = new AbortController();
   #server: CallServer | undefined;
 
-  constructor(private readonly options: Options) {}
+  constructor(private readonly options: Options) {
+    this.tasks = new PartitionTasks(systemClock, options.log);
+  }
 
   /** Offers this node's records to the others. @throws OperatingError */
   async start(): Promise<void> {
@@ -67,6 +95,7 @@ export class WholeClusterService implements WholeCluster {
 
   async stop(): Promise<void> {
     this.#stopping.abort();
+    this.tasks.close();
     await this.#server?.close();
   }
 
@@ -77,11 +106,39 @@ export class WholeClusterService implements WholeCluster {
       await kv.transact([], [putScope(wanted)]);
       await view.refresh();
     }
-    return { cluster: cluster.name, partitions: view.partitions, scope: scopeOf(view.registry) };
+    return { cluster: cluster.name, partitions: view.partitions, scope: scopeOf(view.registry), fans_out: true };
   }
 
   status(): Promise<ClusterStatus> {
     return clusterStatus(this.options.kv, this.options.view, this.options.peers);
+  }
+
+  /** Passes a request on to the store of a host, through the node of that host. */
+  async askStore(name: string, { request, connection, caller }: Call): Promise<unknown> {
+    const { kv, view, peers, cluster } = this.options;
+    const hosts =
+      (await findHosts(kv)) ?? refuse('EINVAL', `cluster "${cluster.name}" has stores of its own, and no hosts`);
+    const { host, port } = hostNamed(presentHosts(hosts.list), name, cluster.name);
+    const hint = `On that host, the command works with the name ${storePool(cluster.name)}.`;
+    const unreachable = (cause: string): OperatingError =>
+      new OperatingError('ENOTCONN', `the store of host "${name}" cannot be reached: ${cause}`, { hint });
+    const isOffline = (): boolean => view.failure !== undefined || !view.registry.alive.has(name);
+    if (isOffline()) throw unreachable('its node is offline');
+    const socket = await peers.toNode({ name, host, port }, STORE_SERVICE).catch((thrown: unknown) => {
+      throw unreachable(asOperatingError(thrown).message);
+    });
+    const client = ControlClient.over(socket);
+    client.caller = caller;
+    // A change of the disks may take minutes, so only the loss of either end stops the wait.
+    const stopWatching = repeatEvery(systemClock, STORE_WATCH_MS, () => {
+      if (connection.aborted || isOffline()) socket.destroy(unreachable('its node has gone offline'));
+    });
+    try {
+      return await client.forward(request);
+    } finally {
+      stopWatching();
+      client.close();
+    }
   }
 
   async audit({ partition, filter, from }: ClusterAuditRequest): Promise<ClusterAudit> {

@@ -8,6 +8,7 @@
  * - A failed sync is final. It poisons the file, and every later write or sync on that file rejects with EIO.
  * - No call blocks the event loop.
  */
+import type { Buffer } from 'node:buffer';
 import type { Uuid } from '../../../base/data/ids.js';
 import type { Traffic } from '../../../base/data/traffic.js';
 import type { OperatingError } from '../../../base/errors.js';
@@ -77,6 +78,8 @@ export interface Capacity {
    * and the UUID. Omitted if unknown.
    */
   readonly fileSystem?: string;
+  /** The figures are nominal, because a store tells neither. It is `full` if it has refused a write for lack of space. */
+  readonly nominal?: 'unknown' | 'full';
 }
 
 /** Error counters of an open disk. */

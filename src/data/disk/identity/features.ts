@@ -20,6 +20,7 @@ export const OPTIONAL_FEATURES = [
   'classes',
   'lost-data',
   'full-snapshots',
+  'cluster-snapshots',
   'replicas',
   'key-policies',
   'owner-quotas',

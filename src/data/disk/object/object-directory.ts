@@ -137,7 +137,9 @@ export class ObjectDirectory implements OpenDirectory {
     const reported = this.#capacityBytes === undefined ? await this.store.space() : undefined;
     if (reported !== undefined) return { totalBytes: reported.totalBytes, freeBytes: reported.freeBytes };
     const totalBytes = this.#capacityBytes ?? usedBytes + STORE_FREE_BYTES;
-    return { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes) };
+    const capacity = { totalBytes, freeBytes: Math.max(0, totalBytes - usedBytes) };
+    if (this.store.isFull) return { ...capacity, nominal: 'full' };
+    return this.#capacityBytes === undefined ? { ...capacity, nominal: 'unknown' } : capacity;
   }
 
   get listedUsage(): Pick<SegmentObjects, 'known' | 'resume'> {

@@ -2,13 +2,17 @@
  * One open connection to a store. It counts traffic and errors, walks paged listings, and fails all calls once it has
  * ended.
  */
+import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { noTraffic, type Transfers } from '../../../base/data/traffic.js';
-import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../../base/errors.js';
+import { asOperatingError, type ErrnoName, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
 import type { ListedPage, ListOptions, ObjectClient } from './object-client.js';
 import { STORE_SPACE_AGE_MS } from '../limits.js';
+
+/** A store that has refused a write counts as full for this long, unless it takes one of that size. */
+const FULL_MS = 900_000;
 
 export class Store {
   readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
@@ -20,6 +24,8 @@ export class Store {
   #ended: OperatingError | undefined;
   #space: StoreSpace | undefined;
   #spaceAskedMs = -Infinity;
+  /** The last write that was refused for lack of space. */
+  #refused: { readonly bytes: number; readonly atMs: number } | undefined;
 
   constructor(
     client: ObjectClient,
@@ -63,6 +69,10 @@ export class Store {
     return this.error('EROFS', '', 'has too few working disks to take writes', 'Run "ostraka status" on its host.');
   }
 
+  get isFull(): boolean {
+    return this.#refused !== undefined && this.clock.monotonicMs() - this.#refused.atMs < FULL_MS;
+  }
+
   checkUsable(): void {
     if (this.#ended !== undefined) throw this.#ended;
   }
@@ -77,7 +87,14 @@ export class Store {
 
   /** `content` must never change, because the client may send it again after this call has failed. */
   async create(key: string, content: Uint8Array): Promise<void> {
-    await this.#call('writeErrors', () => this.#client.create(key, [content]), this.traffic.write);
+    try {
+      await this.#call('writeErrors', () => this.#client.create(key, [content]), this.traffic.write);
+    } catch (thrown) {
+      if (isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT'))
+        this.#refused = { bytes: content.length, atMs: this.clock.monotonicMs() };
+      throw thrown;
+    }
+    if (content.length >= (this.#refused?.bytes ?? 0)) this.#refused = undefined;
     this.traffic.write.bytes += content.length;
   }
 

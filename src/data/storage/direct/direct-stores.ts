@@ -2,6 +2,7 @@
  * Writes and reads the shards of blobs for pools that other processes own. It decides nothing about a store or a
  * record. Whatever it cannot do is left to the owner, which then finds the fault for itself.
  */
+import type { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
 import type { Clock, Random } from '../../../base/async/clock.js';
@@ -231,6 +232,9 @@ export class DirectStores {
     const address = addressOf(places, shard);
     if (this.#isAvoided(address)) refuse('EAGAIN', 'a store has failed a moment ago');
     const name = `${timeoutMs} ${address}`;
+    // The host of a store that has failed may have another address now.
+    const hasFailed = this.#avoidedMs.delete(address);
+    if (hasFailed) this.#disks.delete(name);
     const open = async (): Promise<ObjectDisk> =>
       // Nothing probes this disk, so it needs no identity of its own.
       new ObjectDisk(new ObjectDirectory(address, await connect(address, timeoutMs), clock, random), pool, () =>

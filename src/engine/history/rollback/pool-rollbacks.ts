@@ -1,6 +1,7 @@
 /** Checks a rollback, takes the snapshot of the present, and runs the steps in order. README.md describes them. */
 import { must } from '../../../base/assert.js';
-import { refuse } from '../../../base/errors.js';
+import { OperatingError, refuse } from '../../../base/errors.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { S_IFDIR } from '../../namespace/api/modes.js';
@@ -65,11 +66,10 @@ export class PoolRollbacks implements Rollbacks {
       const present: DirentRow | undefined = live === undefined ? undefined : await metadataStore.dirent(live, name);
       live = present?.ino;
       if (entry === undefined) {
-        refuse(
-          'ENOENT',
-          `the snapshot "${snapshot.name}" has no such directory`,
-          "Give the path from the pool's root.",
-        );
+        throw new OperatingError('ENOENT', `the snapshot "${snapshot.name}" has no such directory`, {
+          hint: "Give the path from the pool's root.",
+          subcode: SUBCODES.notHere,
+        });
       }
       if (entry.type !== S_IFDIR) {
         refuse('ENOTDIR', 'only a directory can be rolled back', 'For a file, use "ostraka snapshot restore".');

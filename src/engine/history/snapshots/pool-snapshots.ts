@@ -11,7 +11,7 @@ import type { Task } from '../../../base/tasks/task.js';
 import { isoTime } from '../../../base/values/moment.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { parseReceivedKey } from '../../../metadata/index/schema/mirror-rows.js';
-import { encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
+import { type ClusterPart, encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type * as api from '../../namespace/api/snapshots.js';
 import type { Space } from '../../namespace/content/space.js';
@@ -39,7 +39,7 @@ export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly space: Pick<Space, 'indexHasRoom' | 'makeIndexRoom'>;
   readonly tasks: Supervisor;
   /** See `NamespaceOptions`. */
-  readonly nodesKnow?: ((feature: 'full-snapshots') => Promise<boolean>) | undefined;
+  readonly nodesKnow?: ((feature: 'full-snapshots' | 'cluster-snapshots') => Promise<boolean>) | undefined;
   readonly stopped: () => boolean;
 };
 
@@ -167,6 +167,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     scheduled = false,
     needsRoom: 'data' | 'index' = 'data',
     needsFull = false,
+    part?: Omit<ClusterPart, 'hadSplitBuckets'>,
   ): Promise<api.Snapshot> {
     const { activeInodes, scheduler, writeBack, metadataStore, nodesKnow } = this.#options;
     checkName(name);
@@ -187,12 +188,28 @@ export class PoolSnapshots implements api.SnapshotStore {
           if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
           if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
           // Every snapshot after a full one must be full.
-          return { ...this.#newRow(change, name, scheduled), full: full || hasFull() };
+          const row = { ...this.#newRow(change, name, scheduled), full: full || hasFull() };
+          const hadSplitBuckets = metadataStore.splitBuckets.size > 0;
+          return part === undefined ? row : { ...row, part: { ...part, hadSplitBuckets } };
         }, full);
       } catch (error) {
         if (!(error instanceof MirrorChanging)) throw error;
       }
     }
+  }
+
+  async createPart(
+    name: string,
+    scheduled: boolean,
+    part: Omit<ClusterPart, 'hadSplitBuckets'>,
+  ): Promise<api.Snapshot> {
+    const { metadataStore, changes, nodesKnow } = this.#options;
+    if (!metadataStore.features.has('cluster-snapshots')) {
+      const mayGain = nodesKnow === undefined || (await nodesKnow('cluster-snapshots'));
+      if (!mayGain) return this.create(name, scheduled);
+      await changes.first('cluster-snapshots', async () => undefined);
+    }
+    return this.create(name, scheduled, 'data', false, part);
   }
 
   /**

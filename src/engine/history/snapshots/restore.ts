@@ -6,6 +6,7 @@
 import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import { withClass } from '../../../metadata/index/schema/class-rows.js';
 import {
   changedInode,
@@ -138,7 +139,9 @@ export class Restore {
     const { name, createdSeconds, owner } = found.saved;
     if (!run.inPlace) {
       // The other partitions write their keys into the same bucket.
-      if (this.dependencies.buckets.get(this.paths.to[0] ?? '') === undefined) {
+      const top = await this.dependencies.metadataStore.dirent(ROOT_INO, this.paths.to[0] ?? '');
+      const bucket = this.dependencies.buckets.get(this.paths.to[0] ?? '');
+      if (bucket === undefined || bucket.directory !== top?.ino) {
         run.omit(
           path,
           'part',
@@ -186,11 +189,12 @@ export class Restore {
     const rows = [await this.#source(ROOT_INO)];
     for (const name of path) {
       const entry = await this.#run.state.dirent(rows.at(-1)?.ino ?? ROOT_INO, name);
-      rows.push(
-        await this.#source(
-          entry?.ino ?? refuse('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file`),
-        ),
-      );
+      if (entry === undefined) {
+        throw new OperatingError('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file`, {
+          subcode: SUBCODES.notHere,
+        });
+      }
+      rows.push(await this.#source(entry.ino));
     }
     return rows;
   }

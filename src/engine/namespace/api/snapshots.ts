@@ -4,9 +4,10 @@
  *
  * Paths are lists of names from the pool's root, and names have one character for each byte, as in `Namespace`.
  */
+import type { Buffer } from 'node:buffer';
 import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import type { Bucket, PutOptions } from './object-store.js';
-import type { SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
+import type { ClusterPart, SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import type { Attributes, DirectoryEntry, Ino } from './namespace.js';
 
 export type Snapshot = SnapshotRow;
@@ -133,6 +134,8 @@ export interface SnapshotStore {
    * @throws OperatingError EEXIST, EINVAL (the name), ENOSPC (the pool is full, or has SNAPSHOTS_MAX), EROFS
    */
   create(name: string, scheduled?: boolean, needsRoom?: 'data' | 'index', needsFull?: boolean): Promise<Snapshot>;
+  /** Works like `create` in a partition. While a node could not read `part`, the snapshot has none. */
+  createPart(name: string, scheduled: boolean, part: Omit<ClusterPart, 'hadSplitBuckets'>): Promise<Snapshot>;
   /**
    * Removes a snapshot at once. Its data is released in the background, also after a crash; see `released`. It works on
    * a full pool.

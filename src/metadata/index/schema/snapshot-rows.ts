@@ -16,6 +16,7 @@ const VERSION = 1;
 const SCHEDULED = 1;
 const DELETED = 2;
 const FULL = 4;
+const OF_CLUSTER = 8;
 const writer = new ByteWriter(256);
 
 /**
@@ -23,6 +24,17 @@ const writer = new ByteWriter(256);
  * 52 bits.
  */
 export const SNAPSHOT_SLOTS = 2 ** 14;
+
+/** What makes the snapshot of a partition a part of one of the cluster. */
+export interface ClusterPart {
+  /** All parts have the same one. */
+  readonly identity: string;
+  /** The number of partitions, and the revision of the bucket map, when this part was taken. */
+  readonly partitions: number;
+  readonly bucketMap: number;
+  /** Some buckets of this partition had keys in others. */
+  readonly hadSplitBuckets: boolean;
+}
 
 export interface SnapshotRow {
   /**
@@ -42,6 +54,8 @@ export interface SnapshotRow {
   readonly deleted: boolean;
   /** True if the snapshot holds all saved tables. One from before the feature `full-snapshots` holds only the tree. */
   readonly full: boolean;
+  /** It needs the feature `cluster-snapshots`. */
+  readonly part?: ClusterPart;
 }
 
 export const snapshotKey = (id: number): Buffer => keyOf(TABLES.snapshot).number(id).end();
@@ -54,6 +68,7 @@ export function encodeSnapshot({
   scheduled,
   deleted,
   full,
+  part,
 }: SnapshotRow): Buffer {
   writer
     .reset()
@@ -63,7 +78,10 @@ export function encodeSnapshot({
     .varint(created.seconds)
     .varint(created.nanoseconds)
     .varint(heldUntilSeconds);
-  return writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0)).copy();
+  writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0) | (part ? OF_CLUSTER : 0));
+  if (part !== undefined)
+    writer.text(part.identity).varint(part.partitions).varint(part.bucketMap).u8(Number(part.hadSplitBuckets));
+  return writer.copy();
 }
 
 /** @throws DecodeError */
@@ -80,13 +98,21 @@ export function decodeSnapshot({ key, value }: Row): SnapshotRow {
     };
     const heldUntilSeconds = reader.varint();
     const flags = reader.u8();
-    return {
+    const row = {
       ...head,
       heldUntilSeconds,
       scheduled: (flags & SCHEDULED) !== 0,
       deleted: (flags & DELETED) !== 0,
       full: (flags & FULL) !== 0,
     };
+    if ((flags & OF_CLUSTER) === 0) return row;
+    const part = {
+      identity: reader.text(),
+      partitions: reader.varint(),
+      bucketMap: reader.varint(),
+      hadSplitBuckets: reader.u8() === 1,
+    };
+    return { ...row, part };
   });
 }
 

@@ -3,14 +3,15 @@
  * their `rebuild-after`. This only removes the dead member. `followMembers` then fills the place, and lets the old host
  * continue without a member if it returns.
  */
-import type { Log } from '../../base/log.js';
-import type { Member } from '../etcd/etcd-admin.js';
-import { activeHosts, type HostRecord } from '../registry/hosts.js';
-import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
-import { storeIn } from '../registry/host-stores.js';
-import type { Connection } from './connection.js';
-import { memberOf, otherVoters, wantedMembers } from './etcd-member.js';
-import { partitionStates } from './readiness.js';
+import type { Log } from '../../../base/log.js';
+import type { Member } from '../../etcd/etcd-admin.js';
+import { activeHosts, type HostRecord } from '../../registry/hosts.js';
+import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
+import { storeIn } from '../../registry/host-stores.js';
+import type { Connection } from '../connection.js';
+import { memberOf, otherVoters } from '../etcd/member.js';
+import { partitionStates } from '../readiness.js';
+import { wantedMembers } from './vote-plan.js';
 
 /** @param statuses returns the status of each partition */
 export async function releaseDeadMember(connection: Connection, log: Log, statuses = partitionStates): Promise<void> {
@@ -44,8 +45,9 @@ async function deadMember(
   if (silent.length === 0 || !active.some(({ id }) => id === host.id)) return undefined;
 
   const members = await etcd.members();
-  const isSettled = members.length === wantedMembers(list) && !members.some(({ isLearner }) => isLearner);
-  if (!isSettled || memberOf(members, host) !== undefined) return undefined;
+  const isSettled = members.length >= wantedMembers(active) && !members.some(({ isLearner }) => isLearner);
+  const mayVote = states.get(host.id)?.cannotVote !== true;
+  if (!isSettled || !mayVote || memberOf(members, host) !== undefined) return undefined;
 
   const { away } = await otherVoters(etcd);
   const absent = silent.filter((each) => memberOf(away, each) !== undefined);

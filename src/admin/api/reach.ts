@@ -1,0 +1,66 @@
+/** The fields with which a request reaches beyond the partition that is asked, and the answer of all partitions. */
+import * as v from 'valibot';
+import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
+import { errorSchema } from '../../pool/process/error-message.js';
+import type { AnyRequest, Fields, Operation, Steps } from './operation.js';
+
+export const reachFields = {
+  all_partitions: about(
+    'In a cluster: runs it in every partition. The answer then has the form of `partitions-more`.',
+    v.optional(flag),
+  ),
+  on_host: about('In a cluster: runs it on the store of this host, which is a pool of its own.', v.optional(text)),
+};
+
+const partitionStepSchema = v.object({
+  partition: count,
+  answer: about("The operation's usual answer, unless there is an error.", v.optional(v.unknown())),
+  error: v.optional(errorSchema),
+  fields: about('The fields of the request that differ for this partition.', v.optional(v.record(text, v.unknown()))),
+  next: about('A further item of this partition follows, which is an answer of this operation.', v.optional(text)),
+});
+export type PartitionStep = Infer<typeof partitionStepSchema>;
+
+export const partitionsPageSchema = v.object({
+  items: v.array(partitionStepSchema),
+  done: about('True for the last page. The following fields are empty before that.', flag),
+  covered: about('The partitions that have answered.', v.array(count)),
+  absent: about('Those that do not have what the request names.', v.array(count)),
+  missing: about('Those that have failed. The request is complete only if this and `gaps` are empty.', v.array(count)),
+  gaps: about('Why the result may be incomplete although no partition has failed.', texts),
+});
+export type PartitionsPage = Infer<typeof partitionsPageSchema>;
+
+export function takesAllPartitions({ route }: Pick<Operation, 'route'>): boolean {
+  return route === 'each' || (typeof route === 'object' && 'otherwise' in route && route.otherwise === 'each');
+}
+
+/** Returns the further fields that an operation accepts. */
+export function reachFieldsOf(operation: Pick<Operation, 'route' | 'onStore'>): v.ObjectEntries {
+  const entries: v.ObjectEntries = {};
+  if (takesAllPartitions(operation)) entries.all_partitions = reachFields.all_partitions;
+  if (operation.onStore === true) entries.on_host = reachFields.on_host;
+  return entries;
+}
+
+export function withoutReach(request: AnyRequest): AnyRequest {
+  const fields = Object.entries(request).filter(([name]) => !Object.hasOwn(reachFields, name));
+  return { ...Object.fromEntries(fields), verb: request.verb };
+}
+
+/** @param own the steps that the operation takes in one partition */
+export function partitionSteps(own?: Steps<Fields, unknown>): Steps<Fields, PartitionsPage> {
+  return {
+    verb: 'partitions-more',
+    next: ({ done }) => (done ? undefined : {}),
+    join(total, page) {
+      const items = new Map<number, PartitionStep>();
+      for (const item of [...total.items, ...page.items]) {
+        const last = items.get(item.partition);
+        const continues = own !== undefined && last?.next !== undefined && item.error === undefined;
+        items.set(item.partition, continues ? { ...item, answer: own.join(last.answer, item.answer) } : item);
+      }
+      return { ...page, items: [...items.values()] };
+    },
+  };
+}

@@ -1,0 +1,182 @@
+/** Finds the part that each partition has of a cluster's snapshot. */
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { newUuid } from '../../base/data/ids.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreCodes } from '../../base/expected-errors.js';
+import { SUBCODES } from '../../base/subcodes.js';
+import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { SavedState } from '../../engine/history/snapshots/saved-state.js';
+import { isDirectory } from '../../engine/namespace/api/modes.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
+import type { ClusterPart } from '../../metadata/index/schema/snapshot-rows.js';
+import { scheduledIdentity, timeName } from '../../pool/jobs/snapshot-schedule.js';
+import { type Coverage, fanOut, numbersBelow } from '../api/fan-out.js';
+import type { Host, RestOfCluster } from '../api/host.js';
+import { type AnyRequest, never, type Partitions, type Plan } from '../api/operation.js';
+import type { TaskPage } from '../api/paged-task.js';
+import { SNAPSHOT_GAP_MS } from '../limits.js';
+import { fieldsOf } from '../monitoring/audit/filter.js';
+import type { SnapshotReport } from './reports.js';
+
+export async function partOf(
+  cluster: Pick<RestOfCluster, 'partitions' | 'mapRevision'>,
+  identity: string,
+): Promise<Omit<ClusterPart, 'hadSplitBuckets'>> {
+  return { identity, partitions: cluster.partitions(), bucketMap: await cluster.mapRevision() };
+}
+
+/** Whether no other partition had anything at this path: it was a file, or lay in a bucket that was whole. */
+export async function holdsWhole({ pool, clock }: Host, snapshot: Snapshot, path: readonly string[]): Promise<boolean> {
+  const state = new SavedState(pool.index, snapshot.id, clock);
+  const row = await rowAt(state, path).catch(ignoreCodes('ENOTDIR'));
+  if (row === undefined || path.length === 0) return false;
+  if (!isDirectory(row.mode)) return true;
+  const top = await rowAt(state, path.slice(0, 1));
+  const isBucket = top !== undefined && pool.namespace.metadataStore.buckets.get(top.ino) !== undefined;
+  return isBucket && snapshot.part?.hadSplitBuckets === false;
+}
+
+export function planCreation(
+  { name }: { readonly name?: string | undefined },
+  { hasOlderNodes }: Partitions,
+): Promise<Plan> {
+  const fields = {
+    name: name ?? timeName(systemClock.now().seconds, never),
+    identity: hasOlderNodes === true ? undefined : newUuid(systemRandom),
+  };
+  return Promise.resolve({ fieldsFor: () => fields });
+}
+
+function listEverywhere({ count, ask }: Partitions): Promise<Coverage<SnapshotReport[]>> {
+  return fanOut({ partitions: () => numbersBelow(count()), order: 'together' }, async (partition) => {
+    const all: SnapshotReport[] = [];
+    for (let request: AnyRequest = { verb: 'snapshot-list', sizes: false }; ; request = { verb: 'snapshot-more' }) {
+      const { items, done } = (await ask(partition, request)) as TaskPage<SnapshotReport, unknown>;
+      all.push(...items);
+      if (done) return all;
+    }
+  });
+}
+
+/** The schedule's snapshots of an earlier release get the identity that it gives them now. */
+function identityOf({ cluster, scheduled, created_at: at }: SnapshotReport): string | undefined {
+  return cluster?.identity ?? (scheduled ? scheduledIdentity(at) : undefined);
+}
+
+/** Returns the parts by their partitions. Each partition's schedule names its part by its own time. */
+function partsNamed({ covered }: Coverage<SnapshotReport[]>, name: string): Map<number, SnapshotReport> {
+  const hasName = (each: SnapshotReport): boolean => each.name === name;
+  const named = [...covered.values()].flat().find(hasName);
+  const identity = named && identityOf(named);
+  const parts = new Map<number, SnapshotReport>();
+  for (const [partition, all] of covered) {
+    const part = all.find(hasName) ?? all.find((each) => identity !== undefined && identityOf(each) === identity);
+    if (part !== undefined) parts.set(partition, part);
+  }
+  return parts;
+}
+
+function noSuchSnapshot(name: string): OperatingError {
+  return new OperatingError('ENOENT', `there is no snapshot "${name}"`, {
+    hint: '"ostraka snapshot list POOL" shows the snapshots.',
+    subcode: SUBCODES.notHere,
+  });
+}
+
+/** For a deletion or a hold, which concerns the parts that are left. */
+export async function planChange({ name }: { readonly name: string }, partitions: Partitions): Promise<Plan> {
+  const lists = await listEverywhere(partitions);
+  const parts = partsNamed(lists, name);
+  return {
+    fieldsFor(partition) {
+      const part = parts.get(partition);
+      if (part === undefined) throw lists.missing.get(partition) ?? noSuchSnapshot(name);
+      return { name: part.name };
+    },
+  };
+}
+
+/** A move keeps its keys in the source for long enough only if the parts are taken at about the same time. */
+function gapsBetween(parts: readonly SnapshotReport[], name: string): string[] {
+  const times = parts.map((each) => each.created_at);
+  const seconds = Math.max(...times) - Math.min(...times);
+  const maps = new Set(parts.map(({ cluster }) => cluster?.bucket_map));
+  const mayHaveMoved = maps.size > 1 || maps.has(undefined);
+  if (!mayHaveMoved || seconds * 1000 <= SNAPSHOT_GAP_MS) return [];
+  return [
+    `the partitions took their parts of "${name}" ${seconds} s apart. If keys moved in between, all parts lack them, and an earlier snapshot has them.`,
+  ];
+}
+
+interface Reading {
+  readonly name: string;
+  readonly path?: readonly string[];
+  readonly escaped?: boolean | undefined;
+}
+
+async function isInOnePart(
+  { ask }: Partitions,
+  parts: ReadonlyMap<number, SnapshotReport>,
+  { path = [], escaped }: Reading,
+): Promise<boolean> {
+  if (path.length === 0) return false;
+  const holds = (partition: number): Promise<unknown> =>
+    ask(partition, { verb: 'snapshot-holds', name: parts.get(partition)?.name, path, escaped });
+  const { covered } = await fanOut({ partitions: () => [...parts.keys()], order: 'together' }, holds);
+  return [...covered.values()].some((answer) => fieldsOf(answer).whole === true);
+}
+
+/** Whether a partition is older than the snapshot. One of an earlier release does not say how many there were. */
+async function existedAt(
+  { ask }: Partitions,
+  partition: number,
+  { cluster, created_at: time }: SnapshotReport,
+): Promise<boolean> {
+  if (cluster !== undefined) return partition < cluster.partitions;
+  const answer = await ask(partition, { verb: 'snapshot-at', time }).catch(ignoreFailure);
+  return fieldsOf(answer).existed !== false;
+}
+
+/** For a request that reads a snapshot. It needs every part that may have had files at its path. */
+export async function planReading(reading: Reading, partitions: Partitions): Promise<Plan> {
+  const { name } = reading;
+  const lists = await listEverywhere(partitions);
+  const parts = partsNamed(lists, name);
+  const named = [...parts.values()].find((each) => each.name === name);
+  const needsOthers = !(await isInOnePart(partitions, parts, reading));
+  const lacking = new Map<number, OperatingError>();
+  for (const partition of numbersBelow(partitions.count())) {
+    // A new partition's schedule takes a snapshot at once, which is no part of an earlier one in the same hour.
+    const isNewer = partition >= (named?.cluster?.partitions ?? Infinity);
+    if (isNewer && parts.get(partition)?.name !== name) parts.delete(partition);
+    if (parts.has(partition) || !needsOthers) continue;
+    const isNeeded = named === undefined ? lists.missing.has(partition) : await existedAt(partitions, partition, named);
+    if (isNeeded) lacking.set(partition, lists.missing.get(partition) ?? missingPart(name));
+  }
+  return {
+    gaps: needsOthers ? gapsBetween([...parts.values()], name) : [],
+    fieldsFor(partition) {
+      const part = parts.get(partition);
+      if (part === undefined) throw lacking.get(partition) ?? noSuchSnapshot(name);
+      return { name: part.name };
+    },
+  };
+}
+
+function missingPart(name: string): OperatingError {
+  return new OperatingError('ENODATA', `this partition has no snapshot "${name}", so its files are left out`, {
+    hint: 'Name the partition, such as NAME.1, with one of its own snapshots. "ostraka snapshot list" shows them.',
+  });
+}
+
+export async function planDiff(
+  { from, to }: { readonly from: string; readonly to?: string | undefined },
+  partitions: Partitions,
+): Promise<Plan> {
+  const earlier = await planReading({ name: from }, partitions);
+  const later = to === undefined ? undefined : await planReading({ name: to }, partitions);
+  return {
+    gaps: [earlier, later].flatMap((plan) => plan?.gaps ?? []),
+    fieldsFor: (partition) => ({ from: earlier.fieldsFor(partition).name, to: later?.fieldsFor(partition).name }),
+  };
+}

@@ -1,0 +1,95 @@
+/** How the commands of a host unlock an encrypted cluster, and arrange that for the next boot. */
+import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { refuse } from '../../../base/errors.js';
+import type { Connection } from '../../../cluster/hosts/connection.js';
+import { type Host, writeHost } from '../../../cluster/hosts/host.js';
+import type { ClusterEncryption, ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
+import { findDefinition } from '../../../pool/config/pool-definition.js';
+import { unlockSlots } from '../../keys/find-key.js';
+import { checkKeyFilePlace, pathToRemember } from '../../keys/read-secret.js';
+import { unlock } from '../../keys/unlock.js';
+import type { Context } from '../../shared/context.js';
+import type { Given } from '../../shared/parameters.js';
+import { credentialPath, decryptCredential, warnIfTemporary } from '../mounting/boot-keys.js';
+
+export const BOOT_KEY_OPTIONS = {
+  '--remember-key-file': 'store the path of --key-file, so that this machine unlocks the cluster at boot',
+  '--credential <FILE>': {
+    about: 'unlock this host at boot with this encrypted systemd credential',
+    conflicts: ['keyFile', 'rememberKeyFile'],
+  },
+} as const;
+
+export type BootKey = Pick<Host, 'keyFile' | 'credential'>;
+
+export async function bootKeyOf(
+  context: Context,
+  { rememberKeyFile, credential }: Given<typeof BOOT_KEY_OPTIONS>,
+  directories: readonly string[],
+): Promise<BootKey> {
+  const keyFile = rememberKeyFile ? await pathToRemember(context.keyFile) : undefined;
+  if (keyFile !== undefined) {
+    await checkKeyFilePlace(context, keyFile, { directories });
+    await warnIfTemporary(context, keyFile);
+  }
+  return { keyFile, credential: credential === undefined ? undefined : await credentialPath(credential) };
+}
+
+/** The node's definition takes the path over from the host's settings. */
+async function rememberedKeyFile({ folders, cluster, keyFile }: Host): Promise<string | undefined> {
+  const definition = await findDefinition(folders, cluster);
+  return definition === undefined ? keyFile : definition.encryption?.keyFile;
+}
+
+/** @throws OperatingError EACCES if there is no key, or it is wrong */
+export async function unlockHost(context: Context, host: Host, { poolId, keySlots }: ClusterSlots): Promise<PoolKeys> {
+  const pool = { name: host.cluster, poolId, encryption: { keyFile: await rememberedKeyFile(host) } };
+  if (host.credential === undefined || context.keyFile !== undefined) {
+    const { keys } = await unlockSlots(context, pool, [keySlots]);
+    return keys;
+  }
+  const { keys } = await unlock(pool, [keySlots], await decryptCredential(host.cluster, host.credential));
+  return keys;
+}
+
+/** Returns undefined unless etcd has key slots. @throws OperatingError EINVAL for a key that nothing needs */
+export async function unlockCluster(
+  context: Context,
+  connection: Connection,
+  host: Host,
+): Promise<ClusterEncryption | undefined> {
+  const { findSlots } = await import('../../../cluster/hosts/keys.js');
+  const slots = await connection.patiently(() => findSlots(connection));
+  if (slots !== undefined) return { slots, clusterKeys: await unlockHost(context, host, slots) };
+  const { list } = await connection.patiently(() => connection.hosts());
+  if (list.encrypted !== true && (context.keyFile ?? host.credential) !== undefined) {
+    refuse('EINVAL', `a key was given, but cluster "${host.cluster}" is not encrypted`);
+  }
+  return undefined;
+}
+
+/** Stores a key for the boot that has unlocked the cluster, in place of the earlier one. */
+export async function storeBootKey(host: Host, key: BootKey): Promise<Host> {
+  if ((key.keyFile ?? key.credential) === undefined) return host;
+  const { rememberKeyFile } = await import('../../../cluster/hosts/keys.js');
+  const changed = { ...host, ...key };
+  await writeHost(changed);
+  if (key.keyFile !== undefined) await rememberKeyFile(changed, key.keyFile);
+  return changed;
+}
+
+/** Gives the keys to the running supervisor, and returns warnings. */
+export async function passKeys(
+  host: Host,
+  encryption: ClusterEncryption | undefined,
+  isService: boolean,
+): Promise<string[]> {
+  if (encryption === undefined) return [];
+  const { sendKeys } = await import('../../../cluster/hosts/keys.js');
+  await sendKeys(host, encryption.clusterKeys);
+  const unlocksItself = (await rememberedKeyFile(host)) !== undefined || (isService && host.credential !== undefined);
+  if (unlocksItself) return [];
+  return [
+    `after a boot, this host serves no S3 until "ostraka cluster start ${host.cluster}" unlocks it. Give that command --remember-key-file or --credential to avoid this.`,
+  ];
+}

@@ -1,0 +1,23 @@
+/** Reaches the store of a cluster's host through any node, for a name of the form CLUSTER@HOST. */
+import { type Client, operations, type Requester } from '../../admin/operations.js';
+import { onHost } from '../../admin/partition-answers.js';
+import { refuse } from '../../base/errors.js';
+import { storePool } from '../../pool/config/partition-name.js';
+import type { Context } from './context.js';
+import { withPool } from './with-pool.js';
+
+export function storeClient(context: Context, cluster: string, host: string): Client {
+  const request: Requester = async (sent) => {
+    if (operations.get(sent.verb)?.onStore !== true) {
+      refuse(
+        'EINVAL',
+        'the store of a host takes only the commands for its status, its disks, its jobs and its settings',
+      );
+    }
+    const answer = await withPool(context, cluster, sent.verb, (node) => onHost(node, host).request(sent));
+    // The store's own name would lead the operator to the store of this machine.
+    const own = new RegExp(`(?<=[" ])${storePool(cluster).replaceAll('.', '\\.')}(?=[" \\\\])`, 'g');
+    return JSON.parse(JSON.stringify(answer).replace(own, `${cluster}@${host}`)) as typeof answer;
+  };
+  return { request, close: () => undefined };
+}

@@ -1,0 +1,103 @@
+/** Starts and stops the process of this host's member of etcd. */
+import { copyFile, mkdir, readFile, stat, truncate } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { systemRandom } from '../../../base/async/clock.js';
+import { newUuid } from '../../../base/data/ids.js';
+import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { ignoreAbsent } from '../../../base/expected-errors.js';
+import type { Log } from '../../../base/log.js';
+import { existsOrThrow } from '../../../base/owned-files.js';
+import type { Member } from '../../etcd/etcd-admin.js';
+import { etcdFolder, type Host, logOf, updateFile, urlOf } from '../host.js';
+import { ETCD_LOG_BYTES_MAX, ETCD_STOP_MS } from '../limits.js';
+import { findProcess, pidFile, startProcess, stopProcess } from '../processes.js';
+import { findEtcd, formatRelease, installedRelease, parseRelease, type Release, upgradeObstacle } from './releases.js';
+
+export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));
+export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd', ETCD_STOP_MS);
+
+/** The log is copied and not renamed, because a running etcd keeps it open. */
+async function rotateIfLarge(path: string): Promise<void> {
+  const found = await stat(path).catch(ignoreFailure);
+  if (found === undefined || found.size <= ETCD_LOG_BYTES_MAX) return;
+  await copyFile(path, `${path}.1`);
+  await truncate(path);
+}
+
+function etcdArguments(host: Host, members: readonly Member[] | undefined): string[] {
+  const { files, name } = host;
+  const local = { host: host.bind, port: host.port };
+  const own = urlOf(host, 'etcdPeers');
+  const others = members?.flatMap(({ id, name, peerUrls }) =>
+    peerUrls.filter((url) => url !== own).map((url) => `${name || id}=${url}`),
+  );
+  const tls = {
+    'cert-file': files.cert,
+    'key-file': files.key,
+    'trusted-ca-file': files.authority,
+    'client-cert-auth': 'true',
+  };
+  const peerTls = Object.fromEntries(Object.entries(tls).map(([option, value]) => [`peer-${option}`, value]));
+  const options = {
+    name,
+    'data-dir': etcdFolder(host),
+    'auto-compaction-retention': '5m',
+    'enable-grpc-gateway': 'false',
+    'pre-vote': 'true',
+    'listen-client-urls': urlOf(local, 'etcd'),
+    'advertise-client-urls': urlOf(host, 'etcd'),
+    'listen-peer-urls': urlOf(local, 'etcdPeers'),
+    'initial-advertise-peer-urls': own,
+    'initial-cluster': [`${name}=${own}`, ...(others ?? [])].join(),
+    'initial-cluster-token': newUuid(systemRandom),
+    'initial-cluster-state': members === undefined ? 'new' : 'existing',
+    'client-crl-file': files.revoked,
+    'peer-crl-file': files.revoked,
+    ...tls,
+    ...peerTls,
+  };
+  return Object.entries(options).map(([option, value]) => `--${option}=${value}`);
+}
+
+/**
+ * An upgrade that etcd does not support could spoil the member's data, so the release that last used them is noted.
+ * @throws OperatingError ENOTSUP
+ */
+async function noteRelease(host: Host, installed: Release): Promise<void> {
+  const path = join(dirname(etcdFolder(host)), 'release');
+  const noted = (await hasEtcdData(host)) ? await readFile(path, 'utf8').catch(ignoreAbsent) : undefined;
+  const last = parseRelease(noted ?? '');
+  const obstacle = last && upgradeObstacle(last, installed);
+  if (obstacle !== undefined) {
+    refuse('ENOTSUP', `etcd ${formatRelease(installed)} cannot follow ${noted}: ${obstacle}`);
+  }
+  await updateFile(path, formatRelease(installed));
+}
+
+function etcdVariables({ minor }: Release, proxy: string | undefined): Record<string, string> {
+  // A host with several addresses may connect from another than its certificate names. 3.6 refuses to start with both
+  // names of this setting.
+  const skipsName = `ETCD_${minor < 6 ? 'EXPERIMENTAL_' : ''}PEER_SKIP_CLIENT_SAN_VERIFICATION`;
+  const exceptions = proxy === undefined ? '*' : '';
+  return { [skipsName]: 'true', HTTPS_PROXY: proxy ?? '', NO_PROXY: exceptions, no_proxy: exceptions };
+}
+
+/**
+ * Starts etcd unless it runs. It uses `members` only if it has no data, and without them it founds a new etcd.
+ * @param proxy the URL of the proxy through which it reaches the other members
+ */
+export async function ensureEtcd(host: Host, log: Log, members?: readonly Member[], proxy?: string): Promise<void> {
+  const path = logOf(host, 'etcd');
+  await rotateIfLarge(path);
+  if ((await findProcess(host, 'etcd')) !== undefined) return;
+
+  const options = etcdArguments(host, members);
+  const release = await installedRelease();
+  const variables = etcdVariables(release, proxy);
+  await mkdir(etcdFolder(host), { recursive: true, mode: 0o700 });
+  await noteRelease(host, release);
+  log('info', `starting etcd ${formatRelease(release)}, which logs to ${path}`);
+  // The process writes its pid file too, so a crash of this one cannot leave it unknown.
+  const shell = ['/bin/sh', '-c', 'echo $$ >"$0" && exec "$@"', pidFile(host, 'etcd'), await findEtcd()];
+  await startProcess(host, 'etcd', [...shell, ...options], variables);
+}

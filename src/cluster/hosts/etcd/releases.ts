@@ -1,0 +1,81 @@
+/** Finds the installed etcd, and knows which of its releases work together. */
+import { execFile } from 'node:child_process';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { exists } from '../../../base/owned-files.js';
+import type { KeyValueStore } from '../../api/key-value.js';
+
+/** The major version is always 3. */
+export interface Release {
+  readonly minor: number;
+  readonly patch: number;
+}
+
+const MINOR_MIN = 4;
+/**
+ * Earlier patches of 3.5 leave promotions and removals of members out of the database from which 3.6 reads the members
+ * (etcd-io/etcd#19557 and its successors).
+ */
+const READY_FOR_3_6: Release = { minor: 5, patch: 26 };
+
+export const formatRelease = ({ minor, patch }: Release): string => `3.${minor}.${patch}`;
+
+export function parseRelease(text: string): Release | undefined {
+  const found = /\b3\.(\d+)\.(\d+)/.exec(text);
+  return found === null ? undefined : { minor: Number(found[1]), patch: Number(found[2]) };
+}
+
+export async function findEtcd(): Promise<string> {
+  const { PATH = '', XDG_CACHE_HOME: cache } = process.env;
+  // In a source tree, native/setup.sh unpacks Debian's package into the cache.
+  const cacheFolder = cache || join(homedir(), '.cache');
+  const folders = [...PATH.split(':'), join(cacheFolder, 'ostraka/etcd/usr/bin')];
+  for (const folder of folders) {
+    const program = join(folder, 'etcd');
+    if (folder.startsWith('/') && (await exists(program))) return program;
+  }
+  return refuse(
+    'ENOENT',
+    'the program etcd is not installed',
+    'Install etcd 3.4 or newer. On Debian, run: apt install etcd-server',
+  );
+}
+
+/** @throws OperatingError ENOENT; ENOTSUP if it is too old, or does not run */
+export async function installedRelease(): Promise<Release> {
+  const program = await findEtcd();
+  const printed = await promisify(execFile)(program, ['--version']).catch(ignoreFailure);
+  const release = parseRelease(printed?.stdout ?? '');
+  if (release !== undefined && release.minor >= MINOR_MIN) return release;
+  const flaw = release === undefined ? 'does not tell its version' : `has version ${formatRelease(release)}`;
+  return refuse('ENOTSUP', `${program} ${flaw}`, 'Install etcd 3.4 or newer.');
+}
+
+/** Returns why the installed etcd cannot take over what the release `from` has written. */
+export function upgradeObstacle(from: Release, installed: Release): string | undefined {
+  const lacksFix = from.minor === READY_FOR_3_6.minor && from.patch < READY_FOR_3_6.patch;
+  if (lacksFix && installed.minor > from.minor)
+    return `every member must first run ${formatRelease(READY_FOR_3_6)} or a later 3.5`;
+  return installed.minor > from.minor + 1 ? `every member must first run 3.${from.minor + 1}` : undefined;
+}
+
+/** Returns why the installed etcd cannot join members of these releases. Their oldest decides what they speak. */
+export function joinObstacle(members: readonly Release[], installed: Release): string | undefined {
+  const [oldest] = members.toSorted((a, b) => a.minor - b.minor || a.patch - b.patch);
+  if (oldest === undefined) return undefined;
+  const cause =
+    installed.minor < oldest.minor ? 'etcd takes no member of an older release' : upgradeObstacle(oldest, installed);
+  if (cause === undefined) return undefined;
+  return `this machine has etcd ${formatRelease(installed)}, and the cluster has ${formatRelease(oldest)}: ${cause}`;
+}
+
+/** @throws OperatingError ENOTSUP unless this machine could become a member; ENOTCONN if no member answers */
+export async function checkMayJoin(kv: KeyValueStore): Promise<void> {
+  const endpoints = await kv.endpoints();
+  const members = endpoints.flatMap(({ version }) => parseRelease(version ?? '') ?? []);
+  if (members.length === 0) refuse('ENOTCONN', 'no member of etcd tells its version');
+  const obstacle = joinObstacle(members, await installedRelease());
+  if (obstacle !== undefined) refuse('ENOTSUP', obstacle, 'Install the release of etcd that the other hosts have.');
+}

@@ -1,0 +1,66 @@
+/** Works out whether the hosts that stay can hold the data of one that goes. */
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { POOL_FREE_BYTES_MIN } from '../../admin/monitoring/limits.js';
+import type { Client } from '../../admin/operations.js';
+import { onHost } from '../../admin/partition-answers.js';
+import { must } from '../../base/assert.js';
+import { ignoreFailure, refuse } from '../../base/errors.js';
+import { parseCode } from '../../base/values/code.js';
+import { formatBytes } from '../../base/values/readable.js';
+import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
+import { storeIn } from '../registry/host-stores.js';
+import { type HostRecord, presentHosts } from '../registry/hosts.js';
+import type { Connection } from './connection.js';
+import { RETIREMENT_MARGIN } from './limits.js';
+import { askPool } from './pools.js';
+
+export const ROOM_HINT = 'Add disks or a host, or delete data, and run the command again.';
+
+/** The partitions count their shards only from time to time, so the store is asked first. */
+async function shardBytesOn(
+  { host }: Connection,
+  partitions: readonly StatusReport[],
+  other: HostRecord,
+): Promise<number> {
+  const ask = (client: Client): Promise<StatusReport> => onHost(client, other.name).request({ verb: 'status' });
+  const store = await askPool(host, host.cluster, ask).catch(ignoreFailure);
+  return store?.used_bytes ?? partitions.reduce((sum, each) => sum + (storeIn(each, other)?.shard_bytes ?? 0), 0);
+}
+
+/** The figures are in the terms of the standard class. @throws OperatingError ENOSPC */
+export async function checkRoom(
+  connection: Connection,
+  partitions: readonly StatusReport[],
+  old: HostRecord,
+): Promise<void> {
+  const first = must(partitions[0], 'a cluster has a partition');
+  const code = parseCode(first.code);
+  const { list } = await connection.hosts();
+  const staying: ForecastDisk[] = [];
+  let shardBytes = 0;
+  for (const each of presentHosts(list)) {
+    const store = storeIn(first, each);
+    if (store === undefined) continue;
+    const ownBytes = await shardBytesOn(connection, partitions, each);
+    shardBytes += ownBytes;
+    if (each.id === old.id || each.state !== 'active') continue;
+    staying.push({
+      directory: store.path,
+      zone: each.zone,
+      group: '',
+      active: true,
+      totalBytes: store.size_bytes,
+      freeBytes: store.present ? store.free_bytes + ownBytes : 0,
+    });
+  }
+  // The partitions refuse too few stores in their own words.
+  if (staying.length < code.k + code.m) return;
+  const dataBytes = Math.round((shardBytes * code.k) / (code.k + code.m));
+  const { freeBytes: roomBytes } = new Forecast(staying).space({ ...code, group: '' });
+  if (roomBytes >= dataBytes * RETIREMENT_MARGIN + POOL_FREE_BYTES_MIN) return;
+  refuse(
+    'ENOSPC',
+    `without "${old.name}" the cluster would be full: it holds ${formatBytes(dataBytes)}, and the other running hosts have room for ${formatBytes(roomBytes)}`,
+    `Nothing was changed. ${ROOM_HINT}`,
+  );
+}

@@ -1,0 +1,43 @@
+/** Lets the page of the disks show the store of a cluster's host, in place of a partition. */
+import type { ComponentChildren } from 'preact';
+import { useContext, useEffect } from 'preact/hooks';
+import { onHost } from '../../admin/partition-answers.js';
+import { control, type Control } from '../api/client.js';
+import { Select } from '../ui/field.js';
+import { Store, useLoad, useStore } from '../ui/load.js';
+import { PoolStatus, usePoolStatus, WholeStatus } from '../ui/pool-status.js';
+
+const STATUS_EVERY_MS = 2000;
+
+/** It is empty while no host is chosen. */
+export const chosenHost = new Store('');
+
+/** Sends a request to the pool that the page shows. */
+export const diskControl: Control = (request) =>
+  chosenHost.value === '' ? control(request) : onHost({ request: control }, chosenHost.value).request(request);
+
+export function HostChoice() {
+  const hosts = useContext(WholeStatus)?.data?.hosts;
+  const chosen = useStore(chosenHost);
+  if (hosts === undefined) return null;
+  const names = [...new Set(hosts.map(({ name }) => name))];
+  const options = [
+    { value: '', label: 'The stores of the cluster' },
+    ...names.map((name) => ({ value: name, label: `The disks of ${name}` })),
+  ];
+  return (
+    <Select label="Shown disks" hideLabel options={options} value={chosen} onChange={(name) => chosenHost.set(name)} />
+  );
+}
+
+/** Gives its children the status of the chosen host's store. */
+export function OnChosenHost({ children }: { readonly children: ComponentChildren }) {
+  const host = useStore(chosenHost);
+  const ofPool = usePoolStatus();
+  const load = async () => (host === '' ? undefined : diskControl({ verb: 'status' }));
+  const ofHost = useLoad(load, [host], host === '' ? undefined : STATUS_EVERY_MS);
+  // The disks of a host that has gone must not stay on the screen as working.
+  const data = ofHost.error === undefined ? ofHost.data : undefined;
+  useEffect(() => () => chosenHost.set(''), []);
+  return <PoolStatus.Provider value={host === '' ? ofPool : { ...ofHost, data }}>{children}</PoolStatus.Provider>;
+}
