@@ -2,7 +2,7 @@
  * Sends a request for all partitions, and reads the node's answer. The command and the browser both use this file, so it
  * needs nothing of Node.
  */
-import type { PartitionsPage, PartitionStep } from './api/reach.js';
+import type { PartitionsPage, PartitionStep } from './api/partitions-page.js';
 import type { Client, ControlRequest } from './operations.js';
 
 type Asker = Pick<Client, 'request'>;

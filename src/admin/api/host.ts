@@ -34,7 +34,7 @@ import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Tasks } from './paged-task.js';
 import type { Scope } from '../../pool/config/cluster-settings.js';
 import type { Layout } from '../../base/data/bucket-layout.js';
-import type { PartitionTasks } from './partition-tasks.js';
+import type { PartitionsPage } from './partitions-page.js';
 
 export const stopProgressSchema = v.object({
   /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
@@ -108,7 +108,7 @@ export interface ServerControl {
 export interface WholeCluster extends ReceiverStore {
   /** Changes what the cluster's name stands for, if `wanted` is given. */
   scope(wanted: Scope | undefined): Promise<{ cluster: string; partitions: number; scope: Scope; fans_out: true }>;
-  readonly tasks: Pick<PartitionTasks, 'more'>;
+  readonly tasks: { more(connection: AbortSignal): Promise<PartitionsPage> };
   status(): Promise<Whole.ClusterStatus>;
   audit(request: Whole.ClusterAuditRequest): Promise<Whole.ClusterAudit>;
   events(request: Whole.ClusterEventsRequest): Promise<Whole.ClusterEvents>;

@@ -10,7 +10,7 @@ import { errorMessage } from '../../pool/process/error-message.js';
 import { fanOut, isNotHere, meaningNotHere, numbersBelow } from './fan-out.js';
 import { type AnyRequest, type Asked, type Call, isChange, type Partitions } from './operation.js';
 import { PagedTask } from './paged-task.js';
-import type { PartitionsPage, PartitionStep } from './reach.js';
+import type { PartitionsPage, PartitionStep } from './partitions-page.js';
 
 /** Each task takes one of the connections that a leader accepts. */
 const TASKS_MAX = 16;

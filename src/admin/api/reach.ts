@@ -1,8 +1,8 @@
-/** The fields with which a request reaches beyond the partition that is asked, and the answer of all partitions. */
+/** The fields with which a request reaches beyond the partition that is asked. */
 import * as v from 'valibot';
-import { about, count, flag, type Infer, text, texts } from '../../base/data/schemas.js';
-import { errorSchema } from '../../pool/process/error-message.js';
+import { about, flag, text } from '../../base/data/schemas.js';
 import type { AnyRequest, Fields, Operation, Steps } from './operation.js';
+import type { PartitionsPage, PartitionStep } from './partitions-page.js';
 
 export const reachFields = {
   all_partitions: about(
@@ -11,25 +11,6 @@ export const reachFields = {
   ),
   on_host: about('In a cluster: runs it on the store of this host, which is a pool of its own.', v.optional(text)),
 };
-
-const partitionStepSchema = v.object({
-  partition: count,
-  answer: about("The operation's usual answer, unless there is an error.", v.optional(v.unknown())),
-  error: v.optional(errorSchema),
-  fields: about('The fields of the request that differ for this partition.', v.optional(v.record(text, v.unknown()))),
-  next: about('A further item of this partition follows, which is an answer of this operation.', v.optional(text)),
-});
-export type PartitionStep = Infer<typeof partitionStepSchema>;
-
-export const partitionsPageSchema = v.object({
-  items: v.array(partitionStepSchema),
-  done: about('True for the last page. The following fields are empty before that.', flag),
-  covered: about('The partitions that have answered.', v.array(count)),
-  absent: about('Those that do not have what the request names.', v.array(count)),
-  missing: about('Those that have failed. The request is complete only if this and `gaps` are empty.', v.array(count)),
-  gaps: about('Why the result may be incomplete although no partition has failed.', texts),
-});
-export type PartitionsPage = Infer<typeof partitionsPageSchema>;
 
 export function takesAllPartitions({ route }: Pick<Operation, 'route'>): boolean {
   return route === 'each' || (typeof route === 'object' && 'otherwise' in route && route.otherwise === 'each');

@@ -5,7 +5,8 @@ import { refuse } from '../../base/errors.js';
 import { errorFrom } from '../../pool/process/error-message.js';
 import { completeAnswers, emptyCoverage, recordOutcome } from '../api/fan-out.js';
 import type { AnyRequest, Partitions } from '../api/operation.js';
-import { type PartitionStep, withoutReach } from '../api/reach.js';
+import type { PartitionStep } from '../api/partitions-page.js';
+import { withoutReach } from '../api/reach.js';
 import type { AnswerOf, Client, ControlRequest, Requester } from '../operations.js';
 import { PartitionAnswers } from '../partition-answers.js';
 

@@ -13,7 +13,7 @@ import type { KeyValueStore } from '../api/key-value.js';
 import { hostEntries, type HostList, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
 import { checkNodesKnow } from '../registry/node-features.js';
 import { findRegistry } from '../registry/registry.js';
-import type { Connection } from './connection.js';
+import type { Connection } from './machine/connection.js';
 import { memberOf } from './etcd/member.js';
 import {
   type Host,
@@ -25,8 +25,8 @@ import {
   updateFile,
   urlOf,
   writeHost,
-} from './host.js';
-import { configureStore } from './pools.js';
+} from './machine/host.js';
+import { configureStore } from './machine/pools.js';
 
 const placeSchema = v.object({ host: hostEntries.host, port: hostEntries.port });
 /** `from` is the place in etcd's list. */

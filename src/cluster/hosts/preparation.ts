@@ -26,9 +26,9 @@ import { checkPoolName, dataPlaces, findDefinition, nameTaken } from '../../pool
 import { formatListen, type Listening } from '../../pool/config/s3-settings.js';
 import { createPool } from '../../pool/offline/create-pool.js';
 import { type HostList, type HostRecord, presentHosts } from '../registry/hosts.js';
-import { type Invitation, requestAdmission } from './admission.js';
-import { ensureAuthority, ensureCertificate, revokeHosts } from './certificates.js';
-import type { Connection } from './connection.js';
+import { type Invitation, requestAdmission } from './machine/admission.js';
+import { ensureAuthority, ensureCertificate, revokeHosts } from './machine/certificates.js';
+import type { Connection } from './machine/connection.js';
 import { checkMayJoin, installedRelease } from './etcd/releases.js';
 import {
   etcdFolder,
@@ -43,10 +43,10 @@ import {
   updateFile,
   urlOf,
   writeHost,
-} from './host.js';
+} from './machine/host.js';
 import { bindAddressOf, checkNodesFollowMoves, planMoves, writeMoves } from './moves.js';
-import { configureStore, ownersOfShards } from './pools.js';
-import { findProcess } from './processes.js';
+import { configureStore, ownersOfShards } from './machine/pools.js';
+import { findProcess } from './machine/processes.js';
 import { checkDead } from './removal.js';
 
 export interface WantedHost extends Place {

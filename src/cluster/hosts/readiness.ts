@@ -3,14 +3,10 @@ import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { partitionsOf, readRegistry } from '../registry/registry.js';
 import { holderReports } from '../registry/report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
-import type { Connection, Waiting } from './connection.js';
+import type { Connection, Waiting } from './machine/connection.js';
 import { memberOf, nextChange } from './etcd/member.js';
 import { wantedMembers } from './etcd/vote-plan.js';
-import { askPartitions } from './pools.js';
-
-export function partitionStates({ host }: Connection): Promise<StatusReport[]> {
-  return askPartitions(host, { verb: 'status' });
-}
+import { partitionStates } from './machine/pools.js';
 
 interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */

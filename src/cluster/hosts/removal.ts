@@ -14,12 +14,12 @@ import { activeHosts, hostNamed, type HostRecord, presentHosts } from '../regist
 import { findRegistry } from '../registry/registry.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { storeIn } from '../registry/host-stores.js';
-import type { Connection, Waiting } from './connection.js';
+import type { Connection, Waiting } from './machine/connection.js';
 import { memberOf, removeVoter } from './etcd/member.js';
-import { isSamePlace, portOf } from './host.js';
-import { DRAIN_RETRY_MS, HOSTS_MIN, PORT_MS } from './limits.js';
-import { askPool } from './pools.js';
-import { awaitRedundancy, awaitServices, partitionStates, waitingFor } from './readiness.js';
+import { isSamePlace, portOf } from './machine/host.js';
+import { DRAIN_RETRY_MS, HOSTS_MIN, PORT_MS } from './machine/limits.js';
+import { askPool, partitionStates } from './machine/pools.js';
+import { awaitRedundancy, awaitServices, waitingFor } from './readiness.js';
 import { checkRoom, ROOM_HINT } from './room.js';
 
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */

@@ -10,9 +10,9 @@ import { formatBytes } from '../../base/values/readable.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { storeIn } from '../registry/host-stores.js';
 import { type HostRecord, presentHosts } from '../registry/hosts.js';
-import type { Connection } from './connection.js';
-import { RETIREMENT_MARGIN } from './limits.js';
-import { askPool } from './pools.js';
+import type { Connection } from './machine/connection.js';
+import { RETIREMENT_MARGIN } from './machine/limits.js';
+import { askPool } from './machine/pools.js';
 
 export const ROOM_HINT = 'Add disks or a host, or delete data, and run the command again.';
 

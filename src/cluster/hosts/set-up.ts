@@ -18,8 +18,8 @@ import { findRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
 import { NO_SUPERBLOCK } from '../../data/disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
-import { checkPorts } from './admission.js';
-import type { Connection, Waiting } from './connection.js';
+import { checkPorts } from './machine/admission.js';
+import type { Connection, Waiting } from './machine/connection.js';
 import { memberOf } from './etcd/member.js';
 import { ensureEtcd, hasEtcdData } from './etcd/process.js';
 import { checkMayJoin } from './etcd/releases.js';
@@ -32,12 +32,12 @@ import {
   rememberHosts,
   storeAddress,
   urlOf,
-} from './host.js';
-import { putFirstSlots } from './keys.js';
-import { PORT_MS, SCRUB_DAYS } from './limits.js';
-import { askPool } from './pools.js';
+} from './machine/host.js';
+import { putFirstSlots } from './machine/keys.js';
+import { PORT_MS, SCRUB_DAYS } from './machine/limits.js';
+import { askPool, partitionStates } from './machine/pools.js';
 import type { Store } from './preparation.js';
-import { awaitRedundancy, awaitServices, partitionStates, waitingFor } from './readiness.js';
+import { awaitRedundancy, awaitServices, waitingFor } from './readiness.js';
 import { finishRemoval, releaseDead } from './removal.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { storeIn, storesIn } from '../registry/host-stores.js';

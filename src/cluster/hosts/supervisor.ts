@@ -31,16 +31,25 @@ import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { joinCluster } from '../node/membership.js';
 import { takeLocalLock } from '../node/partition/local-lock.js';
-import { keyPairOf, serveAdmission } from './admission.js';
-import { ensureCertificate, revokeHosts } from './certificates.js';
-import { Connection } from './connection.js';
+import { keyPairOf, serveAdmission } from './machine/admission.js';
+import { ensureCertificate, revokeHosts } from './machine/certificates.js';
+import { Connection } from './machine/connection.js';
 import { releaseDeadMember } from './etcd/dead-member.js';
 import { checkMember, followMembers, otherVoters, reclaimSpace } from './etcd/member.js';
-import { type PeerProxy, startPeerProxy } from './etcd/peer-proxy.js';
+import { type TunnelProxy, startTunnelProxy } from '../../base/net/tunnel-proxy.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './etcd/process.js';
 import { checkMayJoin } from './etcd/releases.js';
-import { etcdSettings, type Host, knownHosts, type Place, portOf, readHost, rememberHosts, urlOf } from './host.js';
-import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile } from './keys.js';
+import {
+  etcdSettings,
+  type Host,
+  knownHosts,
+  type Place,
+  portOf,
+  readHost,
+  rememberHosts,
+  urlOf,
+} from './machine/host.js';
+import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile } from './machine/keys.js';
 import {
   HEALTHY_STORE_MS,
   HOST_LEASE_SECONDS,
@@ -52,10 +61,10 @@ import {
   STORE_ANSWER_MS,
   UNLOCK_RETRY_MS,
   USAGE_REPORT_MS,
-} from './limits.js';
+} from './machine/limits.js';
 import { applyMoves, followMoves, type Move, pendingMoves, writeMoves } from './moves.js';
-import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './pools.js';
-import { pidFile } from './processes.js';
+import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './machine/pools.js';
+import { pidFile } from './machine/processes.js';
 
 /** Stops the services in the order in which they need each other. */
 export async function stopServices(host: Host): Promise<void> {
@@ -86,7 +95,8 @@ class Supervisor {
   lease: Lease | undefined;
   /** Those of an encrypted cluster, once a command or a stored key has unlocked it. */
   keys: PoolKeys | undefined;
-  proxy: PeerProxy | undefined;
+  /** Lets the member of etcd reach the others under their former addresses (README.md). */
+  proxy: TunnelProxy | undefined;
   #unlockFailure: { readonly error: OperatingError; readonly atMs: number } | undefined;
   #cannotVote = false;
   #freedVersion = 0;
@@ -162,7 +172,7 @@ class Supervisor {
       if (needsProxy && this.proxy === undefined) {
         // A member that has outlived the last supervisor still uses the proxy of that one.
         await stopEtcd(this.host);
-        this.proxy = await startPeerProxy((url) => this.#placeOfPeer(url));
+        this.proxy = await startTunnelProxy((authority) => this.#placeOfPeer(`https://${authority}`));
       }
       await ensureEtcd(this.host, this.log, [], this.proxy?.url);
     } else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) {
@@ -189,7 +199,8 @@ class Supervisor {
   #placeOfPeer(url: string): Place | undefined {
     const isAt = (place: Place): boolean => urlOf(place, 'etcdPeers') === url;
     const move = this.moves.find(({ from, to }) => isAt(from) || isAt(to));
-    return move?.to ?? this.list?.hosts.find(isAt);
+    const place = move?.to ?? this.list?.hosts.find(isAt);
+    return place && { host: place.host, port: portOf(place, 'etcdPeers') };
   }
 
   /** Restarts the member while all others answer. The caller holds the lock. */

@@ -19,7 +19,7 @@ export type Owned = Infer<typeof ownedSchema>;
 
 export const partRecordSchema = v.object({
   /** That of partition 0. An address may also hold the points of a cluster that this one has replaced. */
-  id: text,
+  id: v.optional(text),
   partition: count,
   partitions: count,
   /** Each path leads from the root of the partition. Without `spans`, the point has all keys. */

@@ -157,8 +157,6 @@ async function receive(
   const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
     explainFailure(site, options.into, thrown),
   );
-  // A backup does not hold the writers of objects.
-  if (!planner.isCopy) await site.pool.namespace.ownerQuotas.recountUsers();
   return {
     ...incompleteOf(options.into, [download.outgoing.missing, await site.mirrors.knownMissing(into)], download.damaged),
     into: shown(options.into),

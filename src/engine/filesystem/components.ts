@@ -169,6 +169,11 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     stopped,
     assignParts: () => objects.uploads.assignQuotas(),
   });
+  const ownerQuotas = new OwnerQuotaKeeper({
+    ...common,
+    stopped,
+    transact: (body) => changes.first('owner-quotas', body),
+  });
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
   const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
@@ -187,7 +192,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     objects,
     outbox,
     snapshots,
-    mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, windows, checkWritable }),
+    mirrors: new PoolMirrors({ ...restoring, snapshots, oldState, ownerQuotas, windows, checkWritable }),
     paths: new PoolPaths({
       ...objects.contentOptions,
       changes,
@@ -226,7 +231,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     files,
     directories,
     quotas,
-    ownerQuotas: new OwnerQuotaKeeper({ ...common, stopped, transact: (body) => changes.first('owner-quotas', body) }),
+    ownerQuotas,
     scheduler,
     ranges: new Ranges({
       ...common,

@@ -42,6 +42,8 @@ export const XATTR_ROW_BYTES = 1 * KiB;
  * are scanned when a quota is set or cleared.
  */
 export const QUOTAS_MAX = 10_000;
+/** The rows of this many quotas of users fit into one entry of the log. */
+export const RECOUNTED_QUOTAS_MAX = 2000;
 /**
  * With less room in a quota, new files bypass the kernel's cache. A larger file nearly always gets its error from a
  * later `write`.

@@ -1,5 +1,5 @@
 /** Sends a request to all partitions of a cluster, as a command with the cluster's name does. */
-import type { PartitionStep } from '../../admin/api/reach.js';
+import type { PartitionStep } from '../../admin/api/partitions-page.js';
 import type { AnswerOf, ControlRequest } from '../../admin/operations.js';
 import { PartitionAnswers } from '../../admin/partition-answers.js';
 import { SUBCODES } from '../../base/subcodes.js';

@@ -68,7 +68,7 @@ t.test('each operation on a pool declares how it spans the partitions of a clust
     operations.all.filter(chosen).map(({ name }) => name);
   t.same(
     namesOf(({ on, route }) => (on === 'pool') !== (route !== undefined)),
-    [],
+    ['status'],
   );
   t.same(
     namesOf(({ route }) => typeof route === 'object' && 'definition' in route),

@@ -18,16 +18,17 @@ import {
   parseInvitation,
   requestAdmission,
   serveAdmission,
-} from '../../../src/cluster/hosts/admission.js';
-import { ensureAuthority, ensureCertificate, revokeHosts } from '../../../src/cluster/hosts/certificates.js';
-import { Connection } from '../../../src/cluster/hosts/connection.js';
+} from '../../../src/cluster/hosts/machine/admission.js';
+import { ensureAuthority, ensureCertificate, revokeHosts } from '../../../src/cluster/hosts/machine/certificates.js';
+import { Connection } from '../../../src/cluster/hosts/machine/connection.js';
 import { reclaimSpace } from '../../../src/cluster/hosts/etcd/member.js';
 import { ensureEtcd, stopEtcd } from '../../../src/cluster/hosts/etcd/process.js';
-import { portOf, type Host } from '../../../src/cluster/hosts/host.js';
+import { portOf, type Host } from '../../../src/cluster/hosts/machine/host.js';
 import { EtcdAdmin, type Member } from '../../../src/cluster/etcd/etcd-admin.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { leaveNothing } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
 const log = (): void => undefined;
 
@@ -124,6 +125,8 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
   });
 
   await t.test('refuses a revoked host', async (t) => {
+    const { stdout } = await run('openssl', ['crl', '-inform', 'DER', '-in', host.files.revoked, '-noout', '-text']);
+    t.match(stdout, /Version 2/, 'in the only version that etcd 3.6 reads');
     const connects = async (): Promise<boolean> => {
       const fresh = await Connection.open(host);
       return fresh.etcd

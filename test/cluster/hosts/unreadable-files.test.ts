@@ -3,8 +3,8 @@ import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import type { Host } from '../../../src/cluster/hosts/host.js';
-import { findProcess, pidFile, stopProcess } from '../../../src/cluster/hosts/processes.js';
+import type { Host } from '../../../src/cluster/hosts/machine/host.js';
+import { findProcess, pidFile, stopProcess } from '../../../src/cluster/hosts/machine/processes.js';
 import { forgetCluster } from '../../../src/cluster/node/membership.js';
 import { definitionPath } from '../../../src/pool/config/pool-definition.js';
 

@@ -1,5 +1,6 @@
 /** Hosts whose stores lose data: during a replacement, unnoticed by the partitions, and entirely. */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
+import { Buffer } from 'node:buffer';
 import { randomBytes } from 'node:crypto';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

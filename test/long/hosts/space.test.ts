@@ -2,15 +2,12 @@
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import * as s3 from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
-import { mkdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
-import { run } from '../../support/run.js';
 
 const own = (host: string): string => `--advertise ${host} --listen :9000 --disk /mnt/a`;
 const HOSTS = ['h1', 'h2', 'h3'];
@@ -19,12 +16,7 @@ const KEPT_BYTES = 5 * MiB;
 
 t.test('a cluster that is nearly full', { skip: lacksOwnNetwork || lacksEtcd(), bail: true }, async (t) => {
   const machines = await Machines.create(t, HOSTS.length);
-  for (const host of HOSTS) {
-    const disks = join(machines.folder(host), 'mnt');
-    await run('mount', ['-t', 'tmpfs', '-o', 'size=192M', 'disks', disks]);
-    t.teardown(() => run('umount', ['-l', disks]));
-    await mkdir(join(disks, 'a'));
-  }
+  for (const host of HOSTS) await machines.limitDisks(t, host, '192M');
   await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2 --lease 20s`);
   for (const host of HOSTS.slice(1)) {
     await machines.run(

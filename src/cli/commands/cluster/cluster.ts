@@ -25,7 +25,7 @@ import {
   formatListen,
   isExposed,
 } from '../../../pool/config/s3-settings.js';
-import { findHost, type Host, knownHosts } from '../../../cluster/hosts/host.js';
+import { findHost, type Host, knownHosts } from '../../../cluster/hosts/machine/host.js';
 import { parseStoreDisks, checkZone } from '../../../pool/members/store-disks.js';
 import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
 import { firstSecrets, pathToRemember, printRecoveryKey } from '../../keys/read-secret.js';

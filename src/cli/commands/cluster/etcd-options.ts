@@ -10,7 +10,7 @@ import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import type { ClusterSettings } from '../../../pool/config/cluster-settings.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { checkPoolName, findDefinition } from '../../../pool/config/pool-definition.js';
-import { etcdSettings, findHost } from '../../../cluster/hosts/host.js';
+import { etcdSettings, findHost } from '../../../cluster/hosts/machine/host.js';
 import { type Given, invalid } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 

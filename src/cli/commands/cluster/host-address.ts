@@ -8,8 +8,8 @@ import {
   PORT_OFFSETS,
   readHost,
   refuseRemoved,
-} from '../../../cluster/hosts/host.js';
-import { findProcess } from '../../../cluster/hosts/processes.js';
+} from '../../../cluster/hosts/machine/host.js';
+import { findProcess } from '../../../cluster/hosts/machine/processes.js';
 import { type HostList, hostNamed, type HostRecord, presentHosts } from '../../../cluster/registry/hosts.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { formatListen, parseListen } from '../../../pool/config/s3-settings.js';

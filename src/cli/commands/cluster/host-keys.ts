@@ -1,8 +1,8 @@
 /** How the commands of a host unlock an encrypted cluster, and arrange that for the next boot. */
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { refuse } from '../../../base/errors.js';
-import type { Connection } from '../../../cluster/hosts/connection.js';
-import { type Host, writeHost } from '../../../cluster/hosts/host.js';
+import type { Connection } from '../../../cluster/hosts/machine/connection.js';
+import { type Host, writeHost } from '../../../cluster/hosts/machine/host.js';
 import type { ClusterEncryption, ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { unlockSlots } from '../../keys/find-key.js';
@@ -58,7 +58,7 @@ export async function unlockCluster(
   connection: Connection,
   host: Host,
 ): Promise<ClusterEncryption | undefined> {
-  const { findSlots } = await import('../../../cluster/hosts/keys.js');
+  const { findSlots } = await import('../../../cluster/hosts/machine/keys.js');
   const slots = await connection.patiently(() => findSlots(connection));
   if (slots !== undefined) return { slots, clusterKeys: await unlockHost(context, host, slots) };
   const { list } = await connection.patiently(() => connection.hosts());
@@ -71,7 +71,7 @@ export async function unlockCluster(
 /** Stores a key for the boot that has unlocked the cluster, in place of the earlier one. */
 export async function storeBootKey(host: Host, key: BootKey): Promise<Host> {
   if ((key.keyFile ?? key.credential) === undefined) return host;
-  const { rememberKeyFile } = await import('../../../cluster/hosts/keys.js');
+  const { rememberKeyFile } = await import('../../../cluster/hosts/machine/keys.js');
   const changed = { ...host, ...key };
   await writeHost(changed);
   if (key.keyFile !== undefined) await rememberKeyFile(changed, key.keyFile);
@@ -85,7 +85,7 @@ export async function passKeys(
   isService: boolean,
 ): Promise<string[]> {
   if (encryption === undefined) return [];
-  const { sendKeys } = await import('../../../cluster/hosts/keys.js');
+  const { sendKeys } = await import('../../../cluster/hosts/machine/keys.js');
   await sendKeys(host, encryption.clusterKeys);
   const unlocksItself = (await rememberedKeyFile(host)) !== undefined || (isService && host.credential !== undefined);
   if (unlocksItself) return [];

@@ -10,10 +10,10 @@ import { exists } from '../../../base/owned-files.js';
 import type { ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
 import { ownUid } from '../../../pool/config/folders.js';
-import type { Connection } from '../../../cluster/hosts/connection.js';
-import { type Host, knownHosts, logOf, readHost, refuseRemoved } from '../../../cluster/hosts/host.js';
-import { STALLED_MS } from '../../../cluster/hosts/limits.js';
-import { findProcess, signalProcess, startProcess, stopProcess } from '../../../cluster/hosts/processes.js';
+import type { Connection } from '../../../cluster/hosts/machine/connection.js';
+import { type Host, knownHosts, logOf, readHost, refuseRemoved } from '../../../cluster/hosts/machine/host.js';
+import { STALLED_MS } from '../../../cluster/hosts/machine/limits.js';
+import { findProcess, signalProcess, startProcess, stopProcess } from '../../../cluster/hosts/machine/processes.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { unitFolder, isManaged } from '../../../pool/config/units.js';
 import { KEEPER } from '../../../pool/process/launch.js';
@@ -96,7 +96,7 @@ export async function withConnection<T>(
   host: Host,
   use: (connection: Connection) => Promise<T>,
 ): Promise<T> {
-  const { Connection } = await import('../../../cluster/hosts/connection.js');
+  const { Connection } = await import('../../../cluster/hosts/machine/connection.js');
   const connection = await Connection.open(host, (state) => output.progress('Waiting', { state }));
   return use(connection).finally(() => {
     connection.close();
@@ -112,7 +112,7 @@ export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): 
     const hasNewKey = (bootKey.keyFile ?? bootKey.credential) !== undefined;
     const isGiven = hasNewKey || context.keyFile !== undefined;
     const { awaitServices } = await import('../../../cluster/hosts/readiness.js');
-    const { isRunning } = await import('../../../cluster/hosts/pools.js');
+    const { isRunning } = await import('../../../cluster/hosts/machine/pools.js');
     const isLocked = (await knownHosts(host))?.encrypted === true && !(await isRunning(host, host.cluster));
     if (isGiven || isLocked) {
       const encryption = await unlockCluster(context, connection, hasNewKey ? { ...host, ...bootKey } : host);

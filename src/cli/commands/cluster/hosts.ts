@@ -21,9 +21,20 @@ import { storePool } from '../../../pool/config/partition-name.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
 import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed } from '../../../pool/config/s3-settings.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
-import { type Invitation, invite as issueInvitation, parseInvitation } from '../../../cluster/hosts/admission.js';
-import { findHost, type Host, isSamePlace, knownHosts, readHost, updateFile } from '../../../cluster/hosts/host.js';
-import { HOSTS_MIN, MEMBERS_MAX } from '../../../cluster/hosts/limits.js';
+import {
+  type Invitation,
+  invite as issueInvitation,
+  parseInvitation,
+} from '../../../cluster/hosts/machine/admission.js';
+import {
+  findHost,
+  type Host,
+  isSamePlace,
+  knownHosts,
+  readHost,
+  updateFile,
+} from '../../../cluster/hosts/machine/host.js';
+import { HOSTS_MIN, MEMBERS_MAX } from '../../../cluster/hosts/machine/limits.js';
 import { checkZone } from '../../../pool/members/store-disks.js';
 import { firstSecrets, printRecoveryKey, readPassword } from '../../keys/read-secret.js';
 import { recordSuccess } from '../../shared/audited.js';
@@ -218,7 +229,7 @@ be installed. If the command is interrupted, repeat it.`,
   const fresh = given.encrypt ? await firstKeys(context, bootKey, recoveryKey, wanted.disks) : undefined;
   const { prepareFounder } = await import('../../../cluster/hosts/preparation.js');
   const { foundCluster } = await import('../../../cluster/hosts/set-up.js');
-  const { findSlots } = await import('../../../cluster/hosts/keys.js');
+  const { findSlots } = await import('../../../cluster/hosts/machine/keys.js');
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const warnings = warningsOf(wanted, store);
   const isService = await startHost(context, host);

@@ -12,7 +12,7 @@ import type {
 import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
 import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
-import { findHost, knownHosts, refuseRemoved } from '../../../cluster/hosts/host.js';
+import { findHost, knownHosts, refuseRemoved } from '../../../cluster/hosts/machine/host.js';
 import type { PoolHealth, StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';

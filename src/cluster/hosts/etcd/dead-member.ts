@@ -8,9 +8,9 @@ import type { Member } from '../../etcd/etcd-admin.js';
 import { activeHosts, type HostRecord } from '../../registry/hosts.js';
 import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { storeIn } from '../../registry/host-stores.js';
-import type { Connection } from '../connection.js';
-import { memberOf, otherVoters } from '../etcd/member.js';
-import { partitionStates } from '../readiness.js';
+import type { Connection } from '../machine/connection.js';
+import { partitionStates } from '../machine/pools.js';
+import { memberOf, otherVoters } from './member.js';
 import { wantedMembers } from './vote-plan.js';
 
 /** @param statuses returns the status of each partition */

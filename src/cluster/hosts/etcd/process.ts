@@ -8,9 +8,9 @@ import { ignoreAbsent } from '../../../base/expected-errors.js';
 import type { Log } from '../../../base/log.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
 import type { Member } from '../../etcd/etcd-admin.js';
-import { etcdFolder, type Host, logOf, updateFile, urlOf } from '../host.js';
-import { ETCD_LOG_BYTES_MAX, ETCD_STOP_MS } from '../limits.js';
-import { findProcess, pidFile, startProcess, stopProcess } from '../processes.js';
+import { etcdFolder, type Host, logOf, updateFile, urlOf } from '../machine/host.js';
+import { ETCD_LOG_BYTES_MAX, ETCD_STOP_MS } from '../machine/limits.js';
+import { findProcess, pidFile, startProcess, stopProcess } from '../machine/processes.js';
 import { findEtcd, formatRelease, installedRelease, parseRelease, type Release, upgradeObstacle } from './releases.js';
 
 export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));

@@ -1,6 +1,6 @@
 /** Decides which hosts run the members of etcd, so that no zone has more votes than it must. */
 import type { HostRecord } from '../../registry/hosts.js';
-import { HOSTS_MIN, MEMBERS_MAX } from '../limits.js';
+import { HOSTS_MIN, MEMBERS_MAX } from '../machine/limits.js';
 
 type Placed = Pick<HostRecord, 'id' | 'zone'>;
 

@@ -30,6 +30,8 @@ export async function discardReceipt(
       if (file !== undefined) await activeInodes.removeOrphan(change, file);
     }
     putMirror(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
+    // A backup does not hold the writers of objects.
+    if (promotes && receipt.restores === 'all') dependencies.ownerQuotas.recountUsers(change);
   });
   if (row.holds === undefined && receipt.madeDirectory === true) {
     await removeIfEmpty(dependencies, directory).catch(ignoreFailure);

@@ -9,6 +9,7 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { BlobWriter } from '../../namespace/content/blob-writer.js';
 import type { Space } from '../../namespace/content/space.js';
 import type { ActiveInodes } from '../../namespace/inodes/active-inodes.js';
+import type { OwnerQuotaKeeper } from '../../namespace/tree/owner-quota-keeper.js';
 import type { BucketStore } from '../../objects/bucket-store.js';
 import type { ObjectChanges } from '../../objects/object-changes.js';
 import type { Packer } from '../../namespace/packing/packer.js';
@@ -33,6 +34,7 @@ export interface ReceiverDependencies extends ReadDependencies {
   readonly xattrs: Xattrs;
   readonly packer: Packer;
   readonly quotas: Pick<QuotaKeeper, 'set'>;
+  readonly ownerQuotas: Pick<OwnerQuotaKeeper, 'recountUsers'>;
   readonly space: Space;
   readonly writer: BlobWriter;
   readonly writeBack: Pick<WriteBack, 'room'>;

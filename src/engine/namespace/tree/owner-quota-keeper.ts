@@ -9,14 +9,14 @@
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { orElse, refuse } from '../../../base/errors.js';
+import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { changedInode, decodeInode, hasName, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { isOwnerId, type OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { decodeVersionLink, versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
-import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';
+import { DIRECTORY_DEPTH_MAX, QUOTAS_MAX, RECOUNTED_QUOTAS_MAX } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { charged, isCounted, isCounting, ownersOf } from '../transactions/owner-quotas.js';
 import { limitOf, type QuotaLimits } from './quota-keeper.js';
@@ -74,23 +74,24 @@ export class OwnerQuotaKeeper {
     }).finally(() => this.resume());
   }
 
-  /** Counts the quotas of S3 users again, which charges them for the objects that have arrived without a writer. */
-  async recountUsers(): Promise<void> {
-    const { metadataStore, transact } = this.options;
-    for (const owner of [...metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'))) {
-      await transact(async (change) => {
-        const quota = change.ownerQuotas.get(owner);
-        if (quota !== undefined) {
-          change.ownerQuotas.put(owner, {
-            ...quota,
-            countFrom: 0,
-            countEnd: change.newIno(),
-            usedBytes: 0,
-            usedInodes: 0,
-          });
-        }
-      }).finally(() => this.resume());
+  /** Counts the quotas of S3 users again after this commit, which charges them for objects that have arrived without a writer. */
+  recountUsers(change: MetadataTransaction): void {
+    const users = [...this.options.metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'));
+    if (users.length > 0) this.#recount(change, users);
+  }
+
+  /** The quotas that do not fit into one entry of the log follow in further transactions. */
+  #recount(change: MetadataTransaction, users: readonly OwnerId[]): void {
+    const uncounted = { countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 };
+    for (const owner of users.slice(0, RECOUNTED_QUOTAS_MAX)) {
+      const quota = change.ownerQuotas.get(owner);
+      if (quota !== undefined) change.ownerQuotas.put(owner, { ...quota, ...uncounted });
     }
+    const rest = users.slice(RECOUNTED_QUOTAS_MAX);
+    change.onCommit(() => {
+      this.resume();
+      if (rest.length > 0) this.options.transact(async (next) => this.#recount(next, rest)).catch(ignoreFailure);
+    });
   }
 
   /** Returns false if the owner has no quota. @throws OperatingError EROFS */

@@ -1,6 +1,7 @@
 /**
  * Runs Debian's Prometheus on loopback with the shipped alert rules, and promtool. A missing program fails the test.
  */
+import type { Buffer } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
@@ -44,13 +45,14 @@ export interface Rule {
 export class Prometheus {
   private constructor(private readonly url: string) {}
 
-  /** @param target HOST:PORT */
-  static async start(t: Teardown, folder: string, target: string): Promise<Prometheus> {
+  /** @param target HOST:PORT, or the jobs and other settings in place of the usual ones */
+  static async start(t: Teardown, folder: string, target: string | object): Promise<Prometheus> {
     await mkdir(folder, { recursive: true });
     const config = {
       global: { scrape_interval: '1s', evaluation_interval: '1s' },
       rule_files: [RULES],
       scrape_configs: [{ job_name: 'ostraka', static_configs: [{ targets: [target] }] }],
+      ...(typeof target === 'object' && target),
     };
     await writeFile(join(folder, 'prometheus.yml'), JSON.stringify(config));
     const args = ['--config.file=prometheus.yml', '--storage.tsdb.path=data', '--web.listen-address=127.0.0.1:0'];

@@ -2,12 +2,17 @@
  * Tests that the reports on a whole cluster name all that the registry shows to be wrong (I8). Its leader is always
  * healthy.
  */
+import type { Buffer } from 'node:buffer';
 import { Duplex } from 'node:stream';
 import t from 'tap';
+import type { StatusReport } from '../../../../src/admin/monitoring/api/status-report.js';
+import { clusterConditions } from '../../../../src/admin/monitoring/events/conditions.js';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { newUuid } from '../../../../src/base/data/ids.js';
+import { spaceOf } from '../../../../src/cluster/node/whole/cluster-status.js';
 import { createConfig, registerNode } from '../../../../src/cluster/registry/changes.js';
 import { NodeSession } from '../../../../src/cluster/registry/node-session.js';
+import { problemsOfCluster, zonesOfServices } from '../../../../src/cluster/registry/problems.js';
 import { watchCluster } from '../../../../src/cluster/registry/watch-cluster.js';
 import { clusterProblems, missingText } from '../../../../src/admin/monitoring/api/cluster-text.js';
 import { WholeClusterService } from '../../../../src/cluster/node/whole/whole-cluster.js';
@@ -57,4 +62,49 @@ t.test('a missing leader, a lagging replica and a full node are named', { skip: 
   await b.announce({ ...ALIVE, full: true });
   t.same(await status(), ['degraded', 'The system disk of node "b" is full or read-only.']);
   for (const session of [a, b]) await session.close();
+});
+
+t.test('space is counted once, and is unknown with a store of unknown size', async (t) => {
+  const partition = {
+    used_bytes: 10,
+    usable_bytes: 100,
+    free_bytes: 55,
+    space: { free_bytes: 50, reclaimable_bytes: 5 },
+  } as StatusReport;
+  t.same(spaceOf([partition, partition], true), { used_bytes: 20, usable_bytes: 100, free_bytes: 60 });
+  t.same(spaceOf([partition, partition], false), { used_bytes: 20, usable_bytes: 200, free_bytes: 110 });
+  t.same(spaceOf([{ ...partition, space_unknown: true }], false), {
+    used_bytes: 10,
+    usable_bytes: null,
+    free_bytes: null,
+  });
+});
+
+t.test('a member of etcd that hangs is an alert, and lowers the zones that may fail', async (t) => {
+  const machinesIn = (zones: string, hung = -1) => {
+    const hosts = [...zones].map((zone, at) => ({
+      name: `h${at}`,
+      zone,
+      etcd: `https://h${at}`,
+      online: true,
+      problems: [],
+    }));
+    const etcd = hosts.map((host, at) => ({
+      url: host.etcd,
+      online: at !== hung,
+      error: at === hung ? 'no answer' : null,
+      alarms: [],
+    }));
+    const nodes = new Map(hosts.map((host) => [host.name, host]));
+    return [
+      { nodes, alive: nodes, config: { name: 'big', partitions: 0 } } as never,
+      { hosts, etcd } as never,
+    ] as const;
+  };
+  t.equal(zonesOfServices(...machinesIn('aabbc')), 1);
+  t.equal(zonesOfServices(...machinesIn('aab')), 0);
+  t.equal(zonesOfServices(...machinesIn('aabbc', 4)), 0);
+  const problems = problemsOfCluster(...machinesIn('abc', 1));
+  const conditions = clusterConditions({ problems, partitions: [], reports: true });
+  t.match([...conditions.values()], [{ kind: 'cluster-problem', message: /h1 does not answer/ }]);
 });

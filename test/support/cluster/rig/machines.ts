@@ -3,7 +3,7 @@
  * /mnt/{a,b,c}.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { environmentIn, killAllIn } from '../../../data/disk/s3/test-store.js';
@@ -92,8 +92,50 @@ export class Machines {
   /** Leaves an empty machine with the same address. */
   async destroy(name: string): Promise<void> {
     await this.cutPower(name);
-    await rm(this.folder(name), { recursive: true, force: true, maxRetries: 5 });
-    for (const disk of 'abc') await mkdir(join(this.folder(name), 'mnt', disk), { recursive: true });
+    const disks = join(this.folder(name), 'mnt');
+    await mkdir(disks, { recursive: true });
+    await this.reinstall(name);
+    for (const each of await readdir(disks))
+      await rm(join(disks, each), { recursive: true, force: true, maxRetries: 5 });
+    for (const disk of 'abc') await mkdir(join(disks, disk));
+  }
+
+  /** Leaves a machine nothing but its data disks. */
+  async reinstall(name: string): Promise<void> {
+    await this.cutPower(name);
+    for (const each of await readdir(this.folder(name))) {
+      if (each !== 'mnt') await rm(join(this.folder(name), each), { recursive: true, force: true, maxRetries: 5 });
+    }
+  }
+
+  /** Puts the disks of an empty machine on a file system of this size. */
+  async limitDisks(t: Teardown, name: string, size: string): Promise<void> {
+    const disks = join(this.folder(name), 'mnt');
+    await run('mount', ['-t', 'tmpfs', '-o', `size=${size}`, 'disks', disks]);
+    t.teardown(async () => {
+      await run('umount', ['-l', disks]);
+    });
+    await this.destroy(name);
+  }
+
+  /** Lets another program's file take all but so much of that file system. */
+  async fill(name: string, leftBytes: number): Promise<void> {
+    const disks = join(this.folder(name), 'mnt');
+    const { bavail, bsize } = await statfs(disks);
+    await run('fallocate', ['-l', String(bavail * bsize - leftBytes), join(disks, 'other')]);
+  }
+
+  unfill(name: string): Promise<void> {
+    return rm(join(this.folder(name), 'mnt/other'), { force: true });
+  }
+
+  /** Replaces the last number of a machine's address, and returns the new address. Its name keeps the old one. */
+  async renumber(name: string, number: number): Promise<string> {
+    const place = this.place(name);
+    const address = place.address.replace(/\d+$/, String(number));
+    await this.run(name, `ip addr flush dev eth0 && ip addr add ${address}/24 dev eth0`);
+    this.#places.set(name, { ...place, address });
+    return address;
   }
 
   /** Returns the logs of a machine. */

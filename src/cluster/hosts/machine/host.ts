@@ -3,10 +3,10 @@ import { readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import * as v from 'valibot';
-import { asOperatingError, OperatingError, orElse, refuse } from '../../base/errors.js';
-import { STORE_PORT_OFFSET } from '../../base/net/host-access.js';
-import { hostFiles, type HostFiles } from '../../base/user-folders.js';
-import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
+import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { STORE_PORT_OFFSET } from '../../../base/net/host-access.js';
+import { hostFiles, type HostFiles } from '../../../base/user-folders.js';
+import type { EtcdSettings } from '../../../pool/config/etcd-settings.js';
 import {
   ETCD_PORT_OFFSET,
   hostEntries,
@@ -14,11 +14,11 @@ import {
   hostListSchema,
   type HostRecord,
   planSchema,
-} from '../registry/hosts.js';
-import { replacePrivateFile, type Folders } from '../../pool/config/folders.js';
-import { isPoolName } from '../../pool/config/pool-definition.js';
-import { formatListen, s3SettingsSchema } from '../../pool/config/s3-settings.js';
-import { STORE_BUCKET } from '../registry/host-stores.js';
+} from '../../registry/hosts.js';
+import { replacePrivateFile, type Folders } from '../../../pool/config/folders.js';
+import { isPoolName } from '../../../pool/config/pool-definition.js';
+import { formatListen, s3SettingsSchema } from '../../../pool/config/s3-settings.js';
+import { STORE_BUCKET } from '../../registry/host-stores.js';
 
 /** A host uses five ports in a row. None is etcd's usual one, which the distribution's own service may hold. */
 export const PORT_OFFSETS = {

@@ -1,5 +1,5 @@
 /** The limits and intervals of a cluster's hosts, with the reasons for their values. */
-import { DAY_MS, MiB } from '../../base/limits.js';
+import { DAY_MS, MiB } from '../../../base/limits.js';
 
 /** With fewer hosts, etcd survives no failure. */
 export const HOSTS_MIN = 3;

@@ -1,20 +1,22 @@
 /** Starts, asks and stops the two daemons of a host: its store, which is an ordinary pool, and its node. */
-import { allAnswers } from '../../admin/client/all-partitions.js';
-import { waitForExit } from '../../admin/client/pool-status.js';
-import type { AnswerOf, Client, ControlRequest } from '../../admin/operations.js';
-import { reachDaemon } from '../../admin/socket/control-client.js';
-import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { isErrno, refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
-import { DAY_MS } from '../../base/limits.js';
-import { connectS3 } from '../../data/disk/s3/connect.js';
-import { partitionName, storePool } from '../../pool/config/partition-name.js';
-import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
-import { listPages, withStore } from '../log/checkpoint-objects.js';
-import { type HostList, type HostRecord, presentHosts } from '../registry/hosts.js';
-import { changeDefinition, findDefinition } from '../../pool/config/pool-definition.js';
-import { launchDaemon, SERVE } from '../../pool/process/launch.js';
-import { STORE_BUCKET } from '../registry/host-stores.js';
+import { allAnswers } from '../../../admin/client/all-partitions.js';
+import { waitForExit } from '../../../admin/client/pool-status.js';
+import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
+import type { AnswerOf, Client, ControlRequest } from '../../../admin/operations.js';
+import { reachDaemon } from '../../../admin/socket/control-client.js';
+import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { isErrno, refuse } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
+import { DAY_MS } from '../../../base/limits.js';
+import { connectS3 } from '../../../data/disk/s3/connect.js';
+import { partitionName, storePool } from '../../../pool/config/partition-name.js';
+import { DEFAULT_REGION } from '../../../pool/config/s3-settings.js';
+import { listPages, withStore } from '../../log/checkpoint-objects.js';
+import { type HostList, type HostRecord, presentHosts } from '../../registry/hosts.js';
+import { changeDefinition, findDefinition } from '../../../pool/config/pool-definition.js';
+import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
+import { STORE_BUCKET } from '../../registry/host-stores.js';
+import type { Connection } from './connection.js';
 import { type Host, portOf, storeAddress } from './host.js';
 import { SCRUB_DAYS } from './limits.js';
 
@@ -153,3 +155,7 @@ export async function admitToStore(client: Client, list: HostList): Promise<void
 }
 
 const listKeys = (client: Client, after: string) => client.request({ verb: 'key-list', after });
+
+export function partitionStates({ host }: Connection): Promise<StatusReport[]> {
+  return askPartitions(host, { verb: 'status' });
+}

@@ -1,14 +1,14 @@
 /** A host's connection to etcd, with the list of hosts and the lock under which it changes. */
 import { Buffer } from 'node:buffer';
-import { systemClock } from '../../base/async/clock.js';
-import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../base/errors.js';
-import type { KeyValueStore } from '../api/key-value.js';
-import { HOSTS_KEY, HOSTS_LOCK_KEY } from '../api/keys.js';
-import { connectEtcd } from '../etcd/connect.js';
-import { EtcdAdmin } from '../etcd/etcd-admin.js';
-import { findHosts, type HostRecord, type Hosts } from '../registry/hosts.js';
-import { encodeRecord } from '../registry/records.js';
+import { systemClock } from '../../../base/async/clock.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
+import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
+import type { KeyValueStore } from '../../api/key-value.js';
+import { HOSTS_KEY, HOSTS_LOCK_KEY } from '../../api/keys.js';
+import { connectEtcd } from '../../etcd/connect.js';
+import { EtcdAdmin } from '../../etcd/etcd-admin.js';
+import { findHosts, type HostRecord, type Hosts } from '../../registry/hosts.js';
+import { encodeRecord } from '../../registry/records.js';
 import { etcdSettings, logOf, type Host } from './host.js';
 import { HOST_LEASE_SECONDS, POLL_MS, ROUND_MS, STALLED_MS } from './limits.js';
 

@@ -4,19 +4,19 @@
  */
 import { join } from 'node:path';
 import * as v from 'valibot';
-import { keySlotListSchema } from '../../base/crypto/key-slot-format.js';
-import { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { uuid } from '../../base/data/schemas.js';
-import { nativeIo } from '../../base/native/native-io.js';
-import { changeDefinition, findDefinition } from '../../pool/config/pool-definition.js';
-import type { KeyValueStore } from '../api/key-value.js';
-import { HOSTS_KEY_SLOTS_KEY } from '../api/keys.js';
-import type { ClusterSlots } from '../node/partition/create-partition.js';
-import { readPartition } from '../node/partition/read-partition.js';
-import { type CallServer, callsOver, serveCalls } from '../partitions/calls.js';
-import { connectLocally } from '../peers/wire.js';
-import { decodeRecord, encodeRecord } from '../registry/records.js';
-import { findRegistry } from '../registry/registry.js';
+import { keySlotListSchema } from '../../../base/crypto/key-slot-format.js';
+import { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { uuid } from '../../../base/data/schemas.js';
+import { nativeIo } from '../../../base/native/native-io.js';
+import { changeDefinition, findDefinition } from '../../../pool/config/pool-definition.js';
+import type { KeyValueStore } from '../../api/key-value.js';
+import { HOSTS_KEY_SLOTS_KEY } from '../../api/keys.js';
+import type { ClusterSlots } from '../../node/partition/create-partition.js';
+import { readPartition } from '../../node/partition/read-partition.js';
+import { type CallServer, callsOver, serveCalls } from '../../partitions/calls.js';
+import { connectLocally } from '../../peers/wire.js';
+import { decodeRecord, encodeRecord } from '../../registry/records.js';
+import { findRegistry } from '../../registry/registry.js';
 import type { Connection } from './connection.js';
 import type { Host } from './host.js';
 

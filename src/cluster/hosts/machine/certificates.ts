@@ -5,9 +5,9 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
-import { existsOrThrow } from '../../base/owned-files.js';
-import { renameDurably, replacePrivateFile } from '../../pool/config/folders.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { existsOrThrow } from '../../../base/owned-files.js';
+import { renameDurably, replacePrivateFile } from '../../../pool/config/folders.js';
 import { alternativeName, type Host } from './host.js';
 import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
 
