@@ -8,6 +8,7 @@ import { readFile, rm } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { requestStatus } from '../../admin/client/pool-status.js';
 import { importPool } from '../../admin/offline/import-pool.js';
 import type { Client } from '../../admin/operations.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
@@ -252,6 +253,14 @@ async function importStore(
   await importPool({ folders, name: storePool(cluster), directories: disks });
 }
 
+/** A witness was on the system disk. The pool creates a new one in its place. */
+async function removeLostWitnesses(store: Client): Promise<void> {
+  const { disks } = await requestStatus(store);
+  for (const { role, present, number } of disks) {
+    if (role === 'witness' && !present) await store.request({ verb: 'disk-remove', disk: String(number) });
+  }
+}
+
 /**
  * Gives a machine that has the disks of a host the identity of that host, so that the partitions use its store again.
  * @param store a connection to that store
@@ -266,7 +275,7 @@ export async function resumeIdentity(connection: Connection, store: Client, want
     refuse(
       'EEXIST',
       `pool "${pool}" on these disks holds no data of a present host`,
-      `If it is left from a host that was removed, run "ostraka destroy ${pool}", and repeat the command.`,
+      `It may belong to another cluster of this name. If it is left from a host that was removed, run "ostraka destroy ${pool}", and repeat the command.`,
     );
   }
   if ((wanted.isNamed && wanted.name !== old.name) || (wanted.zone !== undefined && wanted.zone !== old.zone)) {
@@ -281,6 +290,7 @@ export async function resumeIdentity(connection: Connection, store: Client, want
   if (!isSamePlace(old, host)) await checkNodesFollowMoves(kv, old.name);
   const resumed = { ...host, id: old.id, name: old.name, secret: old.secret, zone: old.zone, isReturning: false };
   await writeMoves(resumed, await planMoves(resumed, list, new Map([[old, host]])));
+  await removeLostWitnesses(store);
   await configureStore(resumed);
   await writeHost(resumed);
   await ensureCertificate(resumed, nowMs());

@@ -44,7 +44,7 @@ export function clusterFigures({ space, zones_may_fail: zones }: ClusterStatus):
     const known = free_bytes === null || usable_bytes === null ? undefined : { free_bytes, usable_bytes };
     sentences.push(`Space: ${spaceText(used, known)}.`);
   }
-  if (zones === 0) sentences.push('The cluster does not survive the loss of every zone.');
+  if (zones === 0) sentences.push('The loss of one zone can stop the cluster.');
   else if (typeof zones === 'number') sentences.push(`The cluster survives the loss of any ${plural(zones, 'zone')}.`);
   return sentences;
 }
