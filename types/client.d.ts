@@ -128,6 +128,8 @@ export interface Operations {
         size_bytes: number;
         used_bytes: number;
         free_bytes: number;
+        /** It is a store that tells no size, so its size and its free space are nominal. */
+        size_unknown?: boolean;
         /** Null if the number is unknown, or the file system has no fixed number of inodes. */
         free_inodes: number | null;
         /** The shards in use at `counted_at`. Null before the first count, and while the pool is closed. */
@@ -177,6 +179,8 @@ export interface Operations {
       }>;
       usable_bytes: number;
       used_bytes: number;
+      /** The usable and the free space rest on the nominal size of a store. */
+      space_unknown?: boolean;
       /** The space for more data. It includes the reclaimable space, because a write waits for that. */
       free_bytes: number;
       /** Divides the usable space. Null while the pool is closed. */
@@ -641,7 +645,10 @@ export interface Operations {
       hosts?: ReadonlyArray<{
         name: string;
         address: string;
+        zone?: string;
         online: boolean;
+        /** The URL of its member of etcd, if it runs one. */
+        etcd?: string;
         /** The host is being retired or replaced. */
         leaving: boolean;
         /** K+M of the host's store. */
@@ -1295,6 +1302,8 @@ export interface Operations {
       partitions: number;
       /** The name stands for `all` partitions, or for `one`, which is partition 0. */
       scope: "all" | "one";
+      /** The node knows the field `all_partitions`. */
+      fans_out?: boolean;
     };
   };
   /** Change what a cluster's name stands for. */
@@ -1308,6 +1317,43 @@ export interface Operations {
       partitions: number;
       /** The name stands for `all` partitions, or for `one`, which is partition 0. */
       scope: "all" | "one";
+      /** The node knows the field `all_partitions`. */
+      fans_out?: boolean;
+    };
+  };
+  /** Fetch the next page of a request for all partitions. */
+  'partitions-more': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<{
+        partition: number;
+        /** The operation's usual answer, unless there is an error. */
+        answer?: unknown;
+        error?: {
+          code: string;
+          message: string;
+          disk?: string;
+          path?: string;
+          hint?: string;
+          subcode?: string;
+        };
+        /** The fields of the request that differ for this partition. */
+        fields?: {
+          [name: string]: unknown;
+        };
+        /** A further item of this partition follows, which is an answer of this operation. */
+        next?: string;
+      }>;
+      /** True for the last page. The following fields are empty before that. */
+      done: boolean;
+      /** The partitions that have answered. */
+      covered: ReadonlyArray<number>;
+      /** Those that do not have what the request names. */
+      absent: ReadonlyArray<number>;
+      /** Those that have failed. The request is complete only if this and `gaps` are empty. */
+      missing: ReadonlyArray<number>;
+      /** Why the result may be incomplete although no partition has failed. */
+      gaps: ReadonlyArray<string>;
     };
   };
   /** Report the health and space of all partitions of a cluster. */
@@ -1315,7 +1361,7 @@ export interface Operations {
     request: Record<string, never>;
     answer: {
       cluster: string;
-      /** The worst health of any partition. It is `failing` if one gave no answer. */
+      /** The worst health of any partition or problem. It is `failing` if a partition gave no answer. */
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Each of these makes the health at least `degraded`. */
       offline_nodes: ReadonlyArray<string>;
@@ -1325,6 +1371,47 @@ export interface Operations {
       host_problems?: ReadonlyArray<{
         host: string;
         message: string;
+      }>;
+      /** All that is wrong outside the partitions, including what the fields above say. */
+      problems?: ReadonlyArray<{
+        code: "etcd" | "etcd-member" | "node-offline" | "node-full" | "replica-behind" | "host-offline" | "host";
+        /** The node, the host or the member of etcd that it concerns. */
+        subject: string;
+        /** The health that this problem alone would give the pool. */
+        health: "degraded" | "endangered" | "failing";
+        message: string;
+      }>;
+      /** It is null unless all partitions have answered. */
+      space?: {
+        used_bytes: number;
+        /** This field and the next are null if a store tells no size. */
+        usable_bytes: number | null;
+        /** How much more users can store, in the standard class. */
+        free_bytes: number | null;
+      } | null;
+      /** How many more zones can fail while the cluster keeps its data and serves. It is null if that is unknown, or there are no zones. */
+      zones_may_fail?: number | null;
+      hosts?: ReadonlyArray<{
+        name: string;
+        address: string;
+        zone?: string;
+        online: boolean;
+        /** The URL of its member of etcd, if it runs one. */
+        etcd?: string;
+        /** The host is being retired or replaced. */
+        leaving: boolean;
+        /** K+M of the host's store. */
+        code: string;
+        /** That of the host's store, or unknown. */
+        health: string;
+        /** Their state is unknown while the host or its store is down. */
+        disks: ReadonlyArray<{
+          path: string;
+          state: string;
+          size_bytes: number | null;
+          used_bytes: number | null;
+        }>;
+        problems: ReadonlyArray<string>;
       }>;
       partitions: ReadonlyArray<{
         partition: number;
@@ -2570,6 +2657,8 @@ export interface Operations {
     request: {
       /** The default is the time. */
       name?: string;
+      /** In a cluster, a node gives all parts of a snapshot the same one. */
+      identity?: string;
     };
     answer: {
       name: string;
@@ -2578,6 +2667,15 @@ export interface Operations {
       held_until: number | null;
       /** The schedule took it, and may delete it. */
       scheduled: boolean;
+      /** In a partition: the snapshot of the cluster that it is part of. */
+      cluster?: {
+        /** All parts have the same one, even if their names differ. */
+        identity: string;
+        /** How many the cluster had. */
+        partitions: number;
+        /** Keys may have moved between two parts in which this differs. */
+        bucket_map: number;
+      };
     };
   };
   /** List the snapshots. */
@@ -2594,6 +2692,15 @@ export interface Operations {
         held_until: number | null;
         /** The schedule took it, and may delete it. */
         scheduled: boolean;
+        /** In a partition: the snapshot of the cluster that it is part of. */
+        cluster?: {
+          /** All parts have the same one, even if their names differ. */
+          identity: string;
+          /** How many the cluster had. */
+          partitions: number;
+          /** Keys may have moved between two parts in which this differs. */
+          bucket_map: number;
+        };
         /** The backup that keeps the snapshot, to find what has changed since. */
         base_of?: string;
         /** The file data that deleting only this snapshot would free. Null if it could not be counted. */
@@ -2620,9 +2727,31 @@ export interface Operations {
         held_until: number | null;
         /** The schedule took it, and may delete it. */
         scheduled: boolean;
+        /** In a partition: the snapshot of the cluster that it is part of. */
+        cluster?: {
+          /** All parts have the same one, even if their names differ. */
+          identity: string;
+          /** How many the cluster had. */
+          partitions: number;
+          /** Keys may have moved between two parts in which this differs. */
+          bucket_map: number;
+        };
       } | null;
       /** False if this pool was created later. */
       existed: boolean;
+    };
+  };
+  /** Tell whether this partition's snapshot has all that the cluster had at a path. */
+  'snapshot-holds': {
+    request: {
+      name: string;
+      /** The names from the root of the pool to a directory. The default is the entire pool. The default is []. */
+      path?: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+    };
+    answer: {
+      whole: boolean;
     };
   };
   /** Compare a snapshot with a later one, or with the present files. */
@@ -2779,6 +2908,15 @@ export interface Operations {
       held_until: number | null;
       /** The schedule took it, and may delete it. */
       scheduled: boolean;
+      /** In a partition: the snapshot of the cluster that it is part of. */
+      cluster?: {
+        /** All parts have the same one, even if their names differ. */
+        identity: string;
+        /** How many the cluster had. */
+        partitions: number;
+        /** Keys may have moved between two parts in which this differs. */
+        bucket_map: number;
+      };
     };
   };
   /** Change the given counts of the snapshot schedule, and report it. */

@@ -1,4 +1,5 @@
 /** Tests the console, /healthz and /metrics on a node that leads nothing, and on the leader. */
+import { Buffer } from 'node:buffer';
 import { get } from 'node:http';
 import t from 'tap';
 import type { ConsoleReport } from '../../../src/admin/monitoring/api/server-report.js';
@@ -140,6 +141,13 @@ t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
     await page.getByRole('button', { name: 'Take it' }).click();
     await page.getByText('was taken').waitFor();
     t.match(await cluster.json('two', 'status', NAME, '--all'), { partitions: [{ snapshots: 0 }, { snapshots: 1 }] });
+    await cluster.json('two', 'cluster', 'scope', NAME, 'all');
+    await page.getByRole('button', { name: 'More actions' }).click();
+    await page.getByText('Take a snapshot').click();
+    await page.getByRole('dialog').getByRole('textbox').fill('whole');
+    await page.getByRole('button', { name: 'Take it' }).click();
+    await page.getByText('"whole" was taken').waitFor();
+    t.match(await cluster.json('two', 'status', NAME), { partitions: [{ snapshots: 1 }, { snapshots: 2 }] });
     await page.getByLabel('Shown partition').selectOption('0');
     await page.getByRole('link', { name: 'first' }).waitFor();
     await visit(page, '#/access/audit');

@@ -2,6 +2,8 @@
  * Tests what the name of a cluster stands for in commands, before and after its operator has switched to all
  * partitions.
  */
+import { Buffer } from 'node:buffer';
+import { rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
@@ -15,7 +17,7 @@ interface Each<T> {
   failed: unknown[];
 }
 
-void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
+void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, async (t) => {
   const { store, nodes } = await loopbackCluster(t, 1, ['--lease', '30', '--partitions', '2']);
   const node = must(nodes[0], 'it has joined');
   const ostraka = (...words: string[]) => node.ostraka(words);
@@ -46,6 +48,7 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
       health: 'degraded',
       partitions: [{}, { problems: [{ code: 'no-backup' }] }],
     });
+    t.match(await node.ostraka(['status', '--check'], true), { code: 7, stderr: /has no backup/ });
     t.match(
       (await ostraka('backup', 'restore', CLUSTER, '--from', 'part', '--into', 'half')).stderr,
       /"box" was split.*lacks the keys from "dir\/m" on/,
@@ -75,6 +78,24 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
     );
     t.match(await node.json('status', CLUSTER), { health: 'good', partitions: [{}, {}, {}] });
     await t.rejects(ostraka('index', 'export', CLUSTER, join(node.folder, 'export')), /takes one partition/);
+  });
+
+  await t.test('the space on stores without a size is unknown', async (t) => {
+    t.match(await node.json('status', CLUSTER), { space: { free_bytes: null, usable_bytes: null } });
+    for (const pool of [CLUSTER, `${CLUSTER}.1`]) {
+      const { stdout } = await ostraka('status', pool);
+      t.match(stdout, /free space is unknown/);
+      t.notMatch(stdout, /TiB/);
+    }
+  });
+
+  await t.test('a backup that lacks a partition does not pass for a whole one', async (t) => {
+    const backup = join(node.folder, 'backup');
+    await ostraka('backup', 'list', '--from', backup);
+    await rename(join(backup, 'partition-1'), `${backup}-away`);
+    const listed = await node.ostraka(['backup', 'list', '--from', backup], true);
+    await rename(`${backup}-away`, join(backup, 'partition-1'));
+    t.match(listed, { code: 10, stderr: /does not restore whole/ });
   });
 
   await t.test('NAME.0 is one partition', async (t) => {

@@ -37,8 +37,8 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
   const healthy = (): Promise<void> =>
     until('the cluster is healthy', async () => (await status()).health === 'good', WAIT_MS);
   /** Damages the shards of the objects, and nothing else. Only they have a long stretch without zeros. */
-  const damage = async (host: string): Promise<void> => {
-    const folder = join(machines.folder(host), 'mnt/a/segments');
+  const damage = async (host: string, disk = 'mnt/a'): Promise<void> => {
+    const folder = join(machines.folder(host), disk, 'segments');
     for (const name of await readdir(folder)) {
       const content = await readFile(join(folder, name));
       const file = await open(join(folder, name), 'r+');
@@ -87,6 +87,17 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
     await machines.run('h3', joining('h3').replace('/mnt/a', '/mnt/b'));
     await healthy();
     await machines.destroy('h4');
+    await t.resolves(readAll());
+  });
+
+  await t.test('only --force replaces a store that had the last copy of some data', async (t) => {
+    await damage('h3', 'mnt/b');
+    await machines.run('h1', 'ostraka scrub big --watch', true);
+    const replacing = `${joining('h2')} --replace h4`;
+    t.match(await machines.run('h2', replacing, true), { stderr: /add --force/ });
+    t.not((await machines.run('h2', `${replacing} --force`, true)).code, 0, 'it does not claim that all is back');
+    for (const bucket of buckets) await client.put(bucket, sample);
+    t.match((await machines.run('h2', `${replacing} --force`)).stdout, /Redundancy is back/);
     await t.resolves(readAll());
   });
 });

@@ -3,6 +3,8 @@ import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import type { DifferenceReport } from '../../../src/admin/snapshots/reports.js';
+import { needsChromium, openBrowser, signedIn, visit } from '../../e2e/console/rig.js';
 import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-cluster.js';
 import { MiB } from '../../../src/base/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
@@ -62,9 +64,40 @@ t.test('retiring a host', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000
     t.match((await cluster.run('h1', 'bucket delete big@h3 shards', true)).stderr, /takes only the commands/);
   });
 
-  await t.test('with room, it ends', async (t) => {
+  await t.test("the console shows and changes another host's store", needsChromium, async (t) => {
+    await cluster.run('h1', `console enable big --listen ${machines.place('h1').address}:9001`);
+    const page = await openBrowser(t);
+    const { url } = await cluster.json<{ url: string }>('console login big', 'h1');
+    await page.goto(url);
+    await signedIn(page);
+    await visit(page, '#/disks');
+    await page.getByLabel('Shown disks').selectOption('h3');
+    await page.getByRole('table', { name: 'Disks' }).getByText('/mnt/b').waitFor();
+    await page.evaluate("location.hash = '#/disks?schedule'");
+    await page.getByRole('dialog').locator('input').fill('45');
+    await page.keyboard.press('Enter');
+    await page.getByText('The scrub schedule is saved.').waitFor();
+    t.match((await cluster.run('h3', 'settings big-store scrub-interval')).stdout, /45/);
+    t.notMatch((await cluster.run('h1', 'settings big scrub-interval')).stdout, /45/);
+  });
+
+  await t.test('with room, it ends, and no store keeps shards under its id', async (t) => {
+    const prefixOf = async (host: string): Promise<string> => {
+      const settings = await readFile(join(machines.folder(host), 'config/big.host/host.json'), 'utf8');
+      return `/shards/${(JSON.parse(settings) as { id: string }).id}`;
+    };
+    const removed = await prefixOf('h4');
+    const hasOldShards = async (): Promise<boolean> => {
+      const changes = await cluster.json<DifferenceReport[]>('snapshot diff big-store before', 'h1');
+      return changes.some(({ type, path }) => type === 'file' && path.startsWith(removed));
+    };
+    // Release 0.4.0 left such shards when it replaced a host on its own disks.
+    await cluster.run('h1', 'snapshot create big-store before');
+    await cluster.run('h1', `snapshot restore big-store before ${await prefixOf('h1')} --to ${removed}`);
+    t.ok(await hasOldShards());
     await cluster.run('h1', 'cluster retire big --host h4');
     cluster.drop('h4');
+    await until('the old shards are freed', async () => !(await hasOldShards()), WAIT_MS, 3000);
     await machines.reinstall('h4');
     t.match((await cluster.join('h4', '', true)).stderr, /holds no data of a present host/);
     await cluster.cutPower('h2');

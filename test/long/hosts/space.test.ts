@@ -1,7 +1,7 @@
 /** A cluster reclaims the space of partly unused blobs, also for a write to another partition (I18). */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
-import * as s3 from '@aws-sdk/client-s3';
 import { randomBytes } from 'node:crypto';
+import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';

@@ -1,5 +1,6 @@
 /**
- * A host as a service of a real systemd. The other two hosts run in the same container, with directories of their own.
+ * An encrypted host as a service of a real systemd, with a credential. The other two hosts run in the same container,
+ * with directories of their own.
  */
 import { readFile } from 'node:fs/promises';
 import t from 'tap';
@@ -33,7 +34,9 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   };
   const options = (host: number): string[] => {
     const port = 31_000 + (process.pid % 50) * 30 + (host - 1) * 10;
+    const key = host === 1 ? ['--credential', '/root/key.cred'] : ['--key-file', '/root/key', '--remember-key-file'];
     return [
+      ...key,
       '--node',
       `h${host}`,
       '--advertise',
@@ -50,8 +53,13 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
     (await container.run(['systemctl', 'status', '--full', '-n0', UNIT], { mayFail: true })).stdout;
   const etcdPid = (): Promise<string> => run('cat', '/run/ostraka/big.etcd-pid').then(({ stdout }) => stdout);
   await run('mkdir', '/srv/disk1', '/srv/disk2', '/srv/disk3');
+  await run('sh', '-c', 'umask 077 && head -c 64 /dev/urandom >/root/key');
+  await run('systemd-creds', 'encrypt', '--with-key=host', '--name=ostraka-big', '/root/key', '/root/key.cred');
 
-  t.match((await ostraka(1, 'create', 'big', '--partitions', '1', ...options(1))).stdout, /starts at every boot/);
+  t.match(
+    (await ostraka(1, 'create', 'big', '--encrypt', '--partitions', '1', ...options(1))).stdout,
+    /starts at every boot/,
+  );
   for (const host of [2, 3]) {
     await ostraka(host, 'join', 'big', '--invite-file', '/etc/ostraka/big.host/invitation', ...options(host));
   }

@@ -1,4 +1,5 @@
 /** Tests a store as a disk: its files under late and failing requests, its identity, its owner and its capacity. */
+import { Buffer } from 'node:buffer';
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { seededRandom } from '../../../../src/base/async/clock.js';
@@ -231,6 +232,20 @@ void t.test('the free space of a store follows its records', async (t) => {
   t.equal(store.calls.length, 1, 'it is counted only once');
   await disk.unlink('segments/1-0.seg');
   t.equal(await used(), 0);
+});
+
+void t.test('a store without a size says so, and is full until it takes as much as it has refused', async (t) => {
+  const store = new MemoryStore();
+  const disk = await openDisk(t, store);
+  const segment = await disk.open('segments/1-0.seg', { create: true, write: true });
+  t.match(await disk.capacity(), { nominal: 'unknown' });
+  store.fault = ({ kind }) => (kind === 'create' ? 'ENOSPC' : undefined);
+  await t.rejects(segment.write(0, [Buffer.alloc(64 * KiB, 1)]), { code: 'ENOSPC' });
+  store.fault = () => undefined;
+  await segment.write(MiB, [Buffer.alloc(8 * KiB, 1)]);
+  t.match(await disk.capacity(), { nominal: 'full' });
+  await segment.write(2 * MiB, [Buffer.alloc(64 * KiB, 1)]);
+  t.match(await disk.capacity(), { nominal: 'unknown' });
 });
 
 void t.test('a record that is freed while it is being written is deleted when the write ends', async (t) => {
