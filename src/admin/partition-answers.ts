@@ -1,6 +1,6 @@
 /**
- * Sends a request for all partitions, and reads the node's answer. The command and the browser both use this file, so it
- * needs nothing of Node.
+ * Sends a request for all partitions, and reads the node's answer. The command and the browser both use this file, so
+ * it needs nothing of Node.
  */
 import type { PartitionsPage, PartitionStep } from './api/partitions-page.js';
 import type { Client, ControlRequest } from './operations.js';
@@ -11,8 +11,8 @@ type Asker = Pick<Client, 'request'>;
 export interface PartitionAnswer {
   readonly first: PartitionStep;
   /**
-   * Takes the partition's next answer if `sent` is the request for all partitions, or its next step. Code that shows the
-   * answers of one pool can thus show those of a partition.
+   * Takes the partition's next answer if `sent` is the request for all partitions, or its next step. Code that shows
+   * the answers of one pool can thus show those of a partition.
    */
   readonly take: (sent: ControlRequest) => Promise<PartitionStep> | undefined;
   /** Skips the answers that were not taken, and returns the last one. */

@@ -143,7 +143,9 @@ async function runCases(t: Test, limit: Limit, variant: Variant): Promise<void> 
 t.test('every route has a case', async (t) => {
   t.strictSame(Object.keys(S3_CASES).sort(), [...[...ROUTES.values()].map(({ name }) => name), 'PostObject'].sort());
   const { routes } = fileRoutes((await openPool(t)).namespace);
-  t.strictSame(Object.keys(CONSOLE_CASES).sort(), routes.map(({ method, path }) => `${method} ${path}`).sort());
+  // A download from a backup reads its destination, and takes no space in the pool.
+  const ofPool = routes.filter(({ path }) => !path.startsWith('/api/files/backup'));
+  t.strictSame(Object.keys(CONSOLE_CASES).sort(), ofPool.map(({ method, path }) => `${method} ${path}`).sort());
 });
 
 const EVERYDAY = ['an exceeded quota', 'a full pool, with versioning, under a snapshot'];

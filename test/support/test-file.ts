@@ -55,6 +55,8 @@ const UNAVOIDABLE = [
   /^the kernel has no IPv6/,
   // Only the long run of that test installs systemd.
   /^needs systemd-analyze$/,
+  // Debian 12 and conda-forge have only etcd 3.4.
+  /^OSTRAKA_NEWER_ETCDS is not set$/,
   /knows no immutable files$/,
   /^other users cannot run this checkout$/,
   /^this checkout does not have commit/,

@@ -86,7 +86,8 @@ export async function fanOut<T>(
 /** Returns the error that stands for all partitions, if a list of them would only repeat it. */
 export function commonError({ covered, absent, missing }: Coverage<unknown>): OperatingError | undefined {
   const failures = [...missing.values()];
-  const [first] = [...failures, ...absent.values()];
+  const [firstAbsence] = absent.values();
+  const first = failures[0] ?? firstAbsence;
   if (covered.size > 0 || (failures.length === 1 && absent.size > 0)) return undefined;
   return failures.every(({ message }) => message === first?.message) ? first : undefined;
 }

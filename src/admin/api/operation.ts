@@ -137,7 +137,9 @@ interface Declaration<On, Request, Answer> {
   readonly route?: Route<Request, Answer>;
   /** It precedes a request for all partitions. */
   readonly plan?: (request: Request, partitions: Partitions) => Promise<Plan>;
-  /** If the partitions give different marks, keys may have moved to one that was already done, and all run once more. */
+  /**
+   * If the partitions give different marks, keys may have moved to one that was already done, and all run once more.
+   */
   readonly mark?: (answer: Answer, request: Request) => string | undefined;
   /** With `on_host`, a node passes it on to the store of a host. */
   readonly onStore?: true;

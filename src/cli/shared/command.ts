@@ -402,8 +402,9 @@ async function begin(
   const typedPool = values[poolPlace];
   const store = await hostStoreOf(context, endpoint, typedPool);
   if (store !== undefined) {
-    if (!worksRemotely || wantsAllPartitions(parameters, options))
+    if (!worksRemotely || wantsAllPartitions(parameters, options)) {
       usage(`this does not work on the store of a host, as ${String(typedPool)} is`);
+    }
     refuseLocalOptions(parameters, options, usage, 'the store of a host');
   }
   const mayBeFirstPartition = store === undefined && typeof typedPool === 'string' && typedPool.endsWith('.0');

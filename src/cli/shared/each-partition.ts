@@ -125,7 +125,9 @@ async function connect({ remote, folders }: Session, pool: string): Promise<Clie
   return client ?? refuse('ENOTCONN', `the node does not serve pool "${pool}"`);
 }
 
-/** Shows what the node has answered for a partition. Further requests, as for the progress of a job, go to its leader. */
+/**
+ * Shows what the node has answered for a partition. Further requests, as for the progress of a job, go to its leader.
+ */
 async function showAnswer(
   session: Session,
   answer: PartitionAnswer,
@@ -170,8 +172,9 @@ export async function forPartitions(
     let previous = -1;
     for await (const answer of answers) {
       const { partition } = answer.first;
-      if (partition <= previous)
+      if (partition <= previous) {
         output.note('Buckets have changed their partitions meanwhile, so the command runs once more.');
+      }
       previous = partition;
       const shown = report.section(answer.first, (own) => showAnswer(own, answer, show, options));
       await recordOutcome(coverage, partition, shown);

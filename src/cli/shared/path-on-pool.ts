@@ -2,7 +2,7 @@
 import { stat, lstat } from 'node:fs/promises';
 import { resolve, isAbsolute, join, posix } from 'node:path';
 import type { Place } from '../../admin/api/paths.js';
-import type { Client, ControlRequest } from '../../admin/operations.js';
+import type { Client, ControlRequest, Verb } from '../../admin/operations.js';
 import { reachDaemon } from '../../admin/socket/control-client.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, orElse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
@@ -45,7 +45,7 @@ interface PathOnPool extends OpenedPool {
 /**
  * Runs `work` with a connection to the daemon that serves a path.
  * @param requestFor returns the request of `work` that a cluster gets for all partitions. It also decides whether a
- * closed pool is opened read-only.
+ * closed pool is opened read-only. A command that asks only one partition gives the operation's name instead.
  * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is ambiguous or not on a pool; ENOTCONN for
  * another user's daemon
  */
@@ -53,7 +53,7 @@ export async function withPath(
   session: Session,
   pool: string | undefined,
   text: string,
-  requestFor: (place: Place) => ControlRequest,
+  requestFor: ((place: Place) => ControlRequest) | Verb,
   work: (found: PathOnPool) => Promise<void>,
 ): Promise<void> {
   if (pool === undefined) return onMount(session, text, work);
@@ -94,11 +94,15 @@ export async function withPath(
   };
   // The mount point is that of partition 0, and the node must not get the request before this check.
   if (session.whole !== undefined) await session.read(refuseAmbiguous);
-  const request = requestFor({ path });
+
   const show = async (own: Session, client: Client, opened: OpenedPool): Promise<void> => {
     if (session.whole === undefined) await refuseAmbiguous(client);
     await work({ ...opened, session: own, client, pool: own.pool, place: { path }, path });
   };
+  if (typeof requestFor === 'string') {
+    return session.open((client, opened) => show(session, client, opened), { quiet: { verb: requestFor } });
+  }
+  const request = requestFor({ path });
   return forPartitions(session, request, show, { quiet: request });
 }
 

@@ -257,7 +257,8 @@ async function importStore(
 async function removeLostWitnesses(store: Client): Promise<void> {
   const { disks } = await requestStatus(store);
   for (const { role, present, number } of disks) {
-    if (role === 'witness' && !present) await store.request({ verb: 'disk-remove', disk: String(number) });
+    if (role !== 'witness' || present) continue;
+    await store.request({ verb: 'disk-remove', disk: String(number), force: false });
   }
 }
 

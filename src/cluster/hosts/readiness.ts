@@ -43,8 +43,9 @@ export function awaitServices(
     // Hosts without zones may run an earlier release, which keeps a spare vote.
     const movesVotes = !ignoresEtcd && active.some(({ zone }) => zone !== undefined);
     const { joins, leaves } = nextChange(hosts, members);
-    if (movesVotes && (joins ?? leaves) !== undefined)
+    if (movesVotes && (joins ?? leaves) !== undefined) {
       return { state: `etcd's members are being spread over the zones${problems}` };
+    }
     if (!withNodes) return;
     const { alive, leaders, config } = await readRegistry(kv);
     const hasNode = active.some(({ id }) => id === host.id);

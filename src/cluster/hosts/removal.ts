@@ -64,8 +64,9 @@ export async function releaseDead(connection: Connection, old: HostRecord): Prom
 
 async function checkStillLeaving(connection: Connection, old: HostRecord): Promise<void> {
   const { list } = await connection.hosts();
-  if (activeHosts(list).some(({ id }) => id === old.id))
+  if (activeHosts(list).some(({ id }) => id === old.id)) {
     refuse('ECANCELED', `the retirement of "${old.name}" was cancelled`);
+  }
 }
 
 /** The partition that is asked passes the change on to the others. */
@@ -109,8 +110,9 @@ export async function cancelRetirement(connection: Connection, name: string): Pr
         'Repeat the command without --cancel. The machine can then join as a new host.',
       );
     }
-    if (stores.includes('failed') && !states.has(old.id))
+    if (stores.includes('failed') && !states.has(old.id)) {
       refuse('EINVAL', `host "${name}" is not running`, 'Start it first.');
+    }
     // An interrupted command may have begun the drain of a host that is still active.
     wasLeaving ||= old.state === 'leaving' || stores.includes('draining') || stores.includes('failed');
     const [first] = partitions;

@@ -32,28 +32,32 @@ function* nodeProblems(registry: Registry): Generator<ClusterProblem> {
   const { nodes, alive, config } = registry;
   for (const node of nodes.keys()) {
     if (!alive.has(node)) yield problem('node-offline', node, `Node "${node}" is offline.`);
-    if (alive.get(node)?.full === true)
+    if (alive.get(node)?.full === true) {
       yield problem('node-full', node, `The system disk of node "${node}" is full or read-only.`);
+    }
   }
   for (const [partition, pool] of partitionNames(config).entries()) {
-    for (const node of laggingNodes(registry, partition))
+    for (const node of laggingNodes(registry, partition)) {
       yield problem('replica-behind', node, `${pool}: The replica on node "${node}" is behind.`);
+    }
   }
 }
 
 function* hostProblems(hosts: readonly HostReport[]): Generator<ClusterProblem> {
   for (const { name, online, health, problems } of hosts) {
     if (!online) yield problem('host-offline', name, `Host "${name}": It is offline.`);
-    for (const text of problems.slice(0, PROBLEMS_MAX))
+    for (const text of problems.slice(0, PROBLEMS_MAX)) {
       yield problem('host', name, `Host "${name}": ${text}`, health === 'failing' ? 'endangered' : 'degraded');
+    }
   }
 }
 
 function* memberProblems({ etcd, hosts = [] }: Machines): Generator<ClusterProblem> {
   for (const { url, error } of etcd) {
     const isExplained = hosts.some((host) => host.etcd === url && !host.online);
-    if (error !== null && !isExplained)
+    if (error !== null && !isExplained) {
       yield problem('etcd-member', url, `The member of etcd at ${url} does not answer.`);
+    }
   }
   const staying = hosts.filter(({ leaving }) => !leaving);
   if (staying.length >= MEMBERS_SAFE && etcd.length > 0 && etcd.length < MEMBERS_SAFE) {

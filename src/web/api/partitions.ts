@@ -34,9 +34,11 @@ export async function inAllPartitions<T>(
       try {
         results.set(partition, await work(own as Control, partition));
       } catch (error) {
-        if (error instanceof ApiError && error.subcode === SUBCODES.notHere) absence = error;
-        else
+        if (error instanceof ApiError && error.subcode === SUBCODES.notHere) {
+          absence = error;
+        } else {
           failures.set(partition, `Partition ${partition}: ${error instanceof Error ? error.message : String(error)}`);
+        }
       }
     }
     return answers.gaps;

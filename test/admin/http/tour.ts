@@ -237,6 +237,7 @@ async function files(call: Call): Promise<void> {
   await call('snapshot-rollback', { name: 'gone', path: ['photos', 'a'], escaped: true });
   await call('snapshot-diff', { from: 'first' });
   await call('snapshot-diff', { from: 'first', to: 'gone' });
+  await call('snapshot-holds', { name: 'first', path: [] });
   await call('snapshot-at', { time: inAnHour() });
   await call('snapshot-hold', { name: 'first', until: inAnHour() });
   await call('snapshot-schedule', { counts: { daily: 2 } });

@@ -68,8 +68,9 @@ t.test('hosts keep their data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
     await machines.reinstall('h1');
     await machines.renumber('h1', 31);
     const { history } = cluster;
-    for (const bucket of BUCKETS)
+    for (const bucket of BUCKETS) {
       await history.insist(() => history.write(cluster.client(), `${bucket}/deleted`, null));
+    }
     t.match((await cluster.join('h1')).stdout, /taken its disks back/);
     await checkUnchanged(t);
     const isFreed = async (): Promise<boolean> =>

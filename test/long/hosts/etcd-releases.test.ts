@@ -1,4 +1,6 @@
-/** Upgrades etcd under a cluster. OSTRAKA_NEWER_ETCDS lists the directories of later releases in order, as PATH does. */
+/**
+ * Upgrades etcd under a cluster. OSTRAKA_NEWER_ETCDS lists the directories of later releases in order, as PATH does.
+ */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';

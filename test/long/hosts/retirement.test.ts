@@ -74,11 +74,11 @@ t.test('retiring a host', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000
     await page.getByLabel('Shown disks').selectOption('h3');
     await page.getByRole('table', { name: 'Disks' }).getByText('/mnt/b').waitFor();
     await page.evaluate("location.hash = '#/disks?schedule'");
-    await page.getByRole('dialog').locator('input').fill('45');
+    await page.getByRole('dialog').locator('input').fill('17');
     await page.keyboard.press('Enter');
     await page.getByText('The scrub schedule is saved.').waitFor();
-    t.match((await cluster.run('h3', 'settings big-store scrub-interval')).stdout, /45/);
-    t.notMatch((await cluster.run('h1', 'settings big scrub-interval')).stdout, /45/);
+    t.match((await cluster.run('h3', 'settings big-store scrub-interval')).stdout, /17/);
+    t.notMatch((await cluster.run('h1', 'settings big scrub-interval')).stdout, /17/);
   });
 
   await t.test('with room, it ends, and no store keeps shards under its id', async (t) => {

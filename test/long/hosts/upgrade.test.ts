@@ -39,8 +39,9 @@ t.test(
       await cluster.healthy();
       t.match(await cluster.json(`snapshot create big after-${host}`, host), both);
       t.match(await cluster.json('where big /two/old', host), { partitions: [{ partition: 1 }] });
-      if (host === 'h1')
+      if (host === 'h1') {
         t.match((await cluster.run(host, 'cluster address big h1=h1', true)).stderr, /earlier release.*h2, h3/);
+      }
     }
     await load.progress([client], 2);
     await load.stop();

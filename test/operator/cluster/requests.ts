@@ -105,7 +105,7 @@ export const WISHES: Readonly<Record<string, Prepare>> = {
   },
   async "a store's setting"({ cluster }, dice) {
     const host = dice.pick(cluster.hosts);
-    const days = dice.between(31, 300);
+    const days = dice.between(11, 29);
     const isSet = async (each: string): Promise<boolean> =>
       (await readFile(join(cluster.machines.folder(each), 'config/big-store.json'), 'utf8')).includes(
         String(days * DAY_MS),

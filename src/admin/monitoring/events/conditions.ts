@@ -321,10 +321,13 @@ export function clusterConditions(outages: ClusterOutages | undefined): Conditio
     const same = problems.filter((each) => each.code === code && each.subject === subject);
     const message = same.map((each) => each.message).join(' ');
     const isNodeOffline = problems.some((each) => each.code === 'node-offline' && each.subject === subject);
-    if (code === 'node-offline')
+    if (code === 'node-offline') {
       add(`node:${subject}`, { kind: code, severity, message: `Node "${subject}" of the cluster is offline.` });
-    else if (code === 'host') add(`host:${subject}/${severity}`, { kind: 'host-problem', severity, message });
-    else if (!isNodeOffline) add(`cluster:${code}/${subject}`, { kind: 'cluster-problem', severity, message });
+    } else if (code === 'host') {
+      add(`host:${subject}/${severity}`, { kind: 'host-problem', severity, message });
+    } else if (!isNodeOffline) {
+      add(`cluster:${code}/${subject}`, { kind: 'cluster-problem', severity, message });
+    }
   }
   for (const number of outages?.partitions ?? []) {
     add(`partition:${number}`, {

@@ -71,7 +71,8 @@ fingerprint with that on the recovery sheet.`,
   const currentFingerprint = current === undefined ? null : slotFingerprint(current);
   session.output.line(`The key opens the backup. Its fingerprint is ${fingerprint}.`);
   warnOfReplacedKey(session, key, currentFingerprint);
-  if (found.address !== address)
+  if (found.address !== address) {
     await checkAllPartitions(session, { ...found, credentials: options.credentials, key }, address);
+  }
   session.output.result({ address, key_fingerprint: fingerprint, is_current: fingerprint === currentFingerprint });
 });

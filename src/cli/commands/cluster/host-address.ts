@@ -80,12 +80,13 @@ on every host, with all changes. The cluster then serves once most have done so.
     refuse('EINVAL', `this is host "${before.name}"`, `Run the command on "${others[0].name}".`);
   }
   const waits = others.length === 0;
-  if (!waits && context.keyFile !== undefined)
+  if (!waits && context.keyFile !== undefined) {
     refuse(
       'EINVAL',
       'a key is verified in etcd, which needs the other hosts',
       'Give it to "ostraka cluster start" afterwards.',
     );
+  }
   const host = await moveHosts(context, before, list, wanted);
   await recordSuccess(context, storePool(pool), 'cluster-address', { change });
   await startHost(context, host);
@@ -93,9 +94,10 @@ on every host, with all changes. The cluster then serves once most have done so.
   output.line(
     `Host "${host.name}" of cluster "${pool}" is ${waits ? 'running' : 'starting'} at ${formatListen(host)}.`,
   );
-  if (!waits)
+  if (!waits) {
     output.paragraph(
       `Run the same command on every other host. "ostraka cluster start ${pool}" then waits until the cluster serves.`,
     );
+  }
   output.result({ name: pool, host: host.name, address: formatListen(host), running: waits });
 });

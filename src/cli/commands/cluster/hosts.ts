@@ -238,10 +238,11 @@ be installed. If the command is interrupted, repeat it.`,
     if (fresh === undefined) return false;
     const slots = await connection.patiently(() => findSlots(connection));
     const areNew = slots?.poolId === fresh.slots.poolId;
-    if (!areNew)
+    if (!areNew) {
       warnings.push(
         'the cluster keeps the keys of the earlier attempt. If you lack its recovery key, add another with "ostraka encryption" once the cluster serves.',
       );
+    }
     const encryption = areNew ? fresh : await unlockCluster(context, connection, { ...host, ...bootKey });
     const keyed = await storeBootKey(host, bootKey);
     // The unit names the credential.
@@ -330,8 +331,9 @@ export async function joinInvited(
 ): Promise<void> {
   const { output, pool: name } = session;
   const wanted = await wantedHost(name, given);
-  if (file === '-' && session.keyFile === '-')
+  if (file === '-' && session.keyFile === '-') {
     refuse('EINVAL', 'standard input cannot bring both the invitation and the key');
+  }
   const bootKey = await bootKeyOf(session, given, wanted.disks);
   const invitation = parseInvitation(await readPassword(session, file, '--invite-file', 'once'), name);
   const { enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');

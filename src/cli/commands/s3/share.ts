@@ -10,6 +10,7 @@ import type { Client } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { PRESIGNED_SECONDS_MAX } from '../../../frontend/s3/protocol/limits.js';
 import { remoteCommand } from '../../shared/command.js';
+import type { Output } from '../../shared/output.js';
 import { parseSeconds, invalid } from '../../shared/parameters.js';
 import { ON_POOL, withPath } from '../../shared/path-on-pool.js';
 import { formatTime } from '../../shared/values.js';
@@ -46,29 +47,29 @@ revokes it. Only the URL goes to standard output.`,
     }
     const local = named === undefined ? await regularFile(file) : undefined;
 
-    let shared: ShareReport & { pool: string | undefined };
     if (bucket !== undefined) {
       const signed = await read((client) => sign(client, { bucket, key }));
-      shared = { pool: named, ...signed };
-    } else {
-      const path = local ? dirname(local.path) : file;
-      shared = await withPath(context, named, path, 'share', async ({ client, pool, place }) => {
-        client.path = local?.path;
-        const inDirectory = local ? { name: basename(local.path), file: local.ino } : {};
-        const object = await client.request({ verb: 'share-locate', ...place, ...inDirectory });
-        const signed = await sign(client, object);
-        return { pool, ...signed };
-      });
+      return printShare(output, { pool: named, ...signed });
     }
-
-    output.result(shared);
-    output.line(shared.url);
-    output.warnings(shared.warnings);
-    output.note(`The URL expires at ${formatTime(shared.expires_at)}, and is signed by user "${shared.user}".`);
-    output.note('To revoke it earlier, rename the file, or disable the key for all of its clients:');
-    output.note(`  ostraka key disable ${shared.pool} ${shared.access_key}`);
+    const path = local ? dirname(local.path) : file;
+    await withPath(context, named, path, 'share', async ({ client, pool, place }) => {
+      client.path = local?.path;
+      const inDirectory = local ? { name: basename(local.path), file: local.ino } : {};
+      const object = await client.request({ verb: 'share-locate', ...place, ...inDirectory });
+      const signed = await sign(client, object);
+      printShare(output, { pool, ...signed });
+    });
   },
 );
+
+function printShare(output: Output, shared: ShareReport & { pool: string | undefined }): void {
+  output.result(shared);
+  output.line(shared.url);
+  output.warnings(shared.warnings);
+  output.note(`The URL expires at ${formatTime(shared.expires_at)}, and is signed by user "${shared.user}".`);
+  output.note('To revoke it earlier, rename the file, or disable the key for all of its clients:');
+  output.note(`  ostraka key disable ${shared.pool} ${shared.access_key}`);
+}
 
 function parseLifetime(text: string, option: string): number {
   const seconds = parseSeconds(text, option);

@@ -56,8 +56,9 @@ export async function installedRelease(): Promise<Release> {
 /** Returns why the installed etcd cannot take over what the release `from` has written. */
 export function upgradeObstacle(from: Release, installed: Release): string | undefined {
   const lacksFix = from.minor === READY_FOR_3_6.minor && from.patch < READY_FOR_3_6.patch;
-  if (lacksFix && installed.minor > from.minor)
+  if (lacksFix && installed.minor > from.minor) {
     return `every member must first run ${formatRelease(READY_FOR_3_6)} or a later 3.5`;
+  }
   return installed.minor > from.minor + 1 ? `every member must first run 3.${from.minor + 1}` : undefined;
 }
 

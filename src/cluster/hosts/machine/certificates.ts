@@ -167,8 +167,8 @@ export async function ensureCertificate(host: Host, nowMs: number): Promise<bool
 }
 
 /**
- * Writes the list that etcd consults at each new connection. Since 3.6, etcd reads only DER and version 2, which openssl
- * writes if the list has an extension.
+ * Writes the list that etcd consults at each new connection. Since 3.6, etcd reads only DER and version 2, which
+ * openssl writes if the list has an extension.
  */
 export function revokeHosts(signer: Signer, ids: readonly string[], nowMs: number): Promise<void> {
   const { files } = signer;

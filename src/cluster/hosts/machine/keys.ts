@@ -1,6 +1,6 @@
 /**
- * The keys of an encrypted cluster on its hosts. The stores hold only what the partitions have encrypted, so only the node
- * needs a key. Until the partitions exist, etcd keeps the key slots that partition 0 will have.
+ * The keys of an encrypted cluster on its hosts. The stores hold only what the partitions have encrypted, so only the
+ * node needs a key. Until the partitions exist, etcd keeps the key slots that partition 0 will have.
  */
 import { join } from 'node:path';
 import * as v from 'valibot';
@@ -66,7 +66,9 @@ export async function sendKeys(host: Host, keys: PoolKeys): Promise<void> {
   await call('unlock', keys.exportMaster()).finally(() => socket.destroy());
 }
 
-/** Stores the path in the node's definition, where `ostraka encryption` finds it. It does nothing while there is none. */
+/**
+ * Stores the path in the node's definition, where `ostraka encryption` finds it. It does nothing while there is none.
+ */
 export async function rememberKeyFile({ folders, cluster }: Host, keyFile: string): Promise<void> {
   const definition = await findDefinition(folders, cluster);
   if (definition?.encryption === undefined) return;

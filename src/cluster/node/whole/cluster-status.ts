@@ -1,6 +1,6 @@
 /**
- * The one report on a whole cluster: what the leaders of its partitions say, and what etcd knows of its machines. It does
- * not wait for an election, so that one failure cannot hide the rest.
+ * The one report on a whole cluster: what the leaders of its partitions say, and what etcd knows of its machines. It
+ * does not wait for an election, so that one failure cannot hide the rest.
  */
 import { fanOut } from '../../../admin/api/fan-out.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
@@ -54,10 +54,12 @@ export function spaceOf(all: readonly StatusReport[], sharesStores: boolean): No
     all.reduce((total, each) => total + figure(each), 0);
   const used_bytes = sum((each) => each.used_bytes);
   // A leader of an earlier release does not say whether its figures are nominal.
-  if (all.some((each) => each.space_unknown === true || !each.space))
+  if (all.some((each) => each.space_unknown === true || !each.space)) {
     return { used_bytes, usable_bytes: null, free_bytes: null };
-  if (!sharesStores)
+  }
+  if (!sharesStores) {
     return { used_bytes, usable_bytes: sum((each) => each.usable_bytes), free_bytes: sum((each) => each.free_bytes) };
+  }
   const freeNow = Math.min(...all.map((each) => each.space?.free_bytes ?? 0));
   return {
     used_bytes,

@@ -78,7 +78,9 @@ export interface Capacity {
    * and the UUID. Omitted if unknown.
    */
   readonly fileSystem?: string;
-  /** The figures are nominal, because a store tells neither. It is `full` if it has refused a write for lack of space. */
+  /**
+   * The figures are nominal, because a store tells neither. It is `full` if it has refused a write for lack of space.
+   */
   readonly nominal?: 'unknown' | 'full';
 }
 

@@ -90,8 +90,9 @@ export class Store {
     try {
       await this.#call('writeErrors', () => this.#client.create(key, [content]), this.traffic.write);
     } catch (thrown) {
-      if (isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT'))
+      if (isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT')) {
         this.#refused = { bytes: content.length, atMs: this.clock.monotonicMs() };
+      }
       throw thrown;
     }
     if (content.length >= (this.#refused?.bytes ?? 0)) this.#refused = undefined;

@@ -74,7 +74,10 @@ export class OwnerQuotaKeeper {
     }).finally(() => this.resume());
   }
 
-  /** Counts the quotas of S3 users again after this commit, which charges them for objects that have arrived without a writer. */
+  /**
+   * Counts the quotas of S3 users again after this commit, which charges them for objects that have arrived without a
+   * writer.
+   */
   recountUsers(change: MetadataTransaction): void {
     const users = [...this.options.metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'));
     if (users.length > 0) this.#recount(change, users);
@@ -89,7 +92,8 @@ export class OwnerQuotaKeeper {
     }
     const rest = users.slice(RECOUNTED_QUOTAS_MAX);
     change.onCommit(() => {
-      this.resume();
+      // `resume` would not see the new rows yet.
+      this.#task.run();
       if (rest.length > 0) this.options.transact(async (next) => this.#recount(next, rest)).catch(ignoreFailure);
     });
   }

@@ -79,8 +79,9 @@ export function encodeSnapshot({
     .varint(created.nanoseconds)
     .varint(heldUntilSeconds);
   writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0) | (part ? OF_CLUSTER : 0));
-  if (part !== undefined)
+  if (part !== undefined) {
     writer.text(part.identity).varint(part.partitions).varint(part.bucketMap).u8(Number(part.hadSplitBuckets));
+  }
   return writer.copy();
 }
 

@@ -95,7 +95,9 @@ await t.test('every expression of the rules and the dashboard works, and uses on
   const names = new Set(
     [...charts, ...rules.map(({ query }) => query)].flatMap((each) => each.match(/ostraka_\w+/g) ?? []),
   );
-  for (const name of [...NEEDS_HARDWARE, ...NEED_BACKUP]) names.delete(name);
+  // The random operator on a cluster tries these.
+  const needCluster = [...names].filter((name) => name.startsWith('ostraka_cluster_'));
+  for (const name of [...NEEDS_HARDWARE, ...NEED_BACKUP, ...needCluster]) names.delete(name);
   for (const name of names) t.not((await prometheus.query(`last_over_time(${name}[5m])`)).length, 0, `${name} exists`);
   for (const chart of charts) {
     // These two charts are empty unless a job runs or a limit is reached.

@@ -67,8 +67,9 @@ export class HostCluster {
   async createBuckets(): Promise<void> {
     const key = await this.json<{ access_key: string; secret_key: string }>('key create big alice --admin');
     this.#credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
-    for (const [partition, bucket] of BUCKETS.entries())
+    for (const [partition, bucket] of BUCKETS.entries()) {
       await this.run(this.first, `bucket create big.${partition} ${bucket} --owner alice`);
+    }
   }
 
   async setUp([first = '', ...others]: readonly string[], options = ''): Promise<void> {
@@ -120,8 +121,9 @@ export class HostCluster {
   /** Writes a key to each bucket. */
   async write(key: string, bytes: number): Promise<void> {
     const { history } = this;
-    for (const bucket of BUCKETS)
+    for (const bucket of BUCKETS) {
       await history.insist(() => history.write(this.client(), `${bucket}/${key}`, history.newValue(bytes)));
+    }
   }
 
   /** Reads every key, and returns what contradicts the answers that the clients have got. */

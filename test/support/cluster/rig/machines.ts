@@ -95,8 +95,9 @@ export class Machines {
     const disks = join(this.folder(name), 'mnt');
     await mkdir(disks, { recursive: true });
     await this.reinstall(name);
-    for (const each of await readdir(disks))
+    for (const each of await readdir(disks)) {
       await rm(join(disks, each), { recursive: true, force: true, maxRetries: 5 });
+    }
     for (const disk of 'abc') await mkdir(join(disks, disk));
   }
 
