@@ -102,10 +102,12 @@ export class AdminClient {
     // A cluster's node that finds no leader answers with an S3 error, and a proxy with a page of its own.
     const reason = /<Message>([^<]*)/.exec(body)?.[1] ?? `it answered with the status ${status}`;
     if (status >= 502) throw new OperatingError('ENOTCONN', `${this.#base.origin} is unavailable: ${reason}`);
+    const mayPass = status === 429 || status === 500;
+    const hint = mayPass ? 'Repeat the command.' : "Give the console's address, and not that of the S3 server.";
     throw new OperatingError(
       'EPROTO',
       `${this.#base.origin} answered with the status ${status}, and not as the admin API does`,
-      { hint: "Give the console's address, and not that of the S3 server.", subcode: SUBCODES.foreignAnswer },
+      { hint, subcode: SUBCODES.foreignAnswer },
     );
   }
 }

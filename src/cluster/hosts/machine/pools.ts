@@ -135,7 +135,12 @@ export async function admitToStore(client: Client, list: HostList): Promise<void
   let after: string | null = '';
   while (after !== null) {
     const page = await listKeys(client, after);
-    for (const { access_key: id } of page.items) known.add(id);
+    for (const { access_key: id, state } of page.items) {
+      // A store with one disk loses its secrets with the system disk. The list has them too.
+      const isLost = state === 'secret-lost' && list.hosts.some((each) => each.id === id);
+      if (isLost) await client.request({ verb: 'key-delete', id });
+      else known.add(id);
+    }
     after = page.next;
   }
 
