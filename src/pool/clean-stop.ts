@@ -9,6 +9,7 @@
  */
 import { OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
+import type { Storage } from '../data/storage/api/storage.js';
 import type { IndexStore } from '../metadata/index/api/index-store.js';
 import { cleanStopKey, encodeSetting } from '../metadata/index/schema/pool-rows.js';
 import type { Services } from './jobs/services.js';
@@ -42,12 +43,16 @@ export async function takeCleanStop(index: IndexStore, readOnly: boolean): Promi
  */
 export async function markCleanStop(
   services: Pick<Services, 'strandedPossible'> | undefined,
-  index: IndexStore,
+  { index, storage }: { readonly index: IndexStore; readonly storage: Pick<Storage, 'syncFrees'> },
   last: LastStop,
   log: Log,
 ): Promise<void> {
-  if (services === undefined || services.strandedPossible || !index.writable) return;
+  const isClean = (): boolean => services?.strandedPossible === false && index.writable;
+  if (!isClean()) return;
   try {
+    await storage.syncFrees();
+    // The sync may have found that a disk has been away.
+    if (!isClean()) return;
     await index.transact(async (tx) => {
       tx.put(cleanStopKey(), last === 'unclean' ? SEARCH_AGAIN : CLEAN);
     });

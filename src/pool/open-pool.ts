@@ -207,7 +207,7 @@ class PoolOpener {
     // The services keep this up to date, but a read-only pool has none.
     diskSet.parityMin = Math.min(...namespace.classes.defined.all().map(({ m }) => m));
     // Parts close in reverse order, so the mark follows the namespace's last write. See `cleanStopKey`.
-    this.#closing.push(() => markCleanStop(wiring.services, index, lastStop, log));
+    this.#closing.push(() => markCleanStop(wiring.services, below, lastStop, log));
     this.#closing.push(() => namespace.close());
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
     namespace.tasks.include(async () => jobs.statuses());

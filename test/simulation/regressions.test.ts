@@ -60,6 +60,23 @@ const histories: Readonly<Record<string, History>> = {
       { kind: 'crash', power: false, losses: [660118312, 398263860], again: [] },
     ],
   },
+  // The hole of a freed record was not synced, and no start searched for the record that had come back.
+  'a stop counts as clean although a disk has lost its last frees': {
+    seed: 1401783457,
+    shape: { ...shape, disks: 2, code: { k: 1, m: 1 }, capacityMiB: 512, encoded: true, duplicates: true },
+    clients: 2,
+    steps: [
+      operation(1, 'read', 1801177234, 497),
+      { kind: 'disks', change: 'add', seed: 603126056, afterMs: 854 },
+      operation(1, 'copyRange', 513846161, 109),
+      { kind: 'fault', fault: 'dies', seed: 63178892 },
+      { kind: 'calm' },
+      operation(0, 'duplicate', 384296217, 7),
+      operation(0, 'bigWrite', 847754869, 0),
+      { kind: 'calm' },
+      { kind: 'fault', fault: 'comesBackEmpty', seed: 242623944 },
+    ],
+  },
   // What had been written was waited for, but not times or modes that were set with nothing unsaved.
   'a close that is durable leaves out the times that were set before it': {
     seed: 668224511,

@@ -373,6 +373,10 @@ class BlobStorage implements Storage {
     return this.#freeing.scan(filter);
   }
 
+  syncFrees(): Promise<void> {
+    return this.#run(() => this.#freeing.syncFrees());
+  }
+
   freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
     return this.#run(() => this.#freeing.freeMissed(proceeds));
   }

@@ -365,6 +365,10 @@ export class MemoryStorage implements Storage {
     // This storage loses no blobs.
   }
 
+  syncFrees(): Promise<void> {
+    return Promise.resolve();
+  }
+
   async freeMissed(): Promise<number> {
     return 0;
   }

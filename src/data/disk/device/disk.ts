@@ -79,7 +79,8 @@ export interface Capacity {
    */
   readonly fileSystem?: string;
   /**
-   * The figures are nominal, because a store tells neither. It is `full` if it has refused a write for lack of space.
+   * Present if the figures are placeholders, because the disk is a store that reports no size. The value is `full` if
+   * the store has refused a write for lack of space.
    */
   readonly nominal?: 'unknown' | 'full';
 }

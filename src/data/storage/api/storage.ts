@@ -391,6 +391,8 @@ export interface Storage {
    * @throws OperatingError as `free`
    */
   freeMissed(proceeds: () => Promise<boolean>): Promise<number>;
+  /** Ensures that a power cut brings no freed record back. A failure sets `leavesRecords`. */
+  syncFrees(): Promise<void>;
   /**
    * Frees one unreferenced record.
    * @throws OperatingError if the disk fails to read or free the record and is still online

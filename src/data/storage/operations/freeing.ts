@@ -6,6 +6,7 @@
  * callers, I5 (it waits for reads in flight). A segment's count of live records is only a hint. Before a segment is
  * deleted it is scanned once more, at a time when nothing can be added to it.
  */
+import { LRUCache } from 'lru-cache';
 import { assert } from '../../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../../base/errors.js';
 import { NO_DISK, segmentEpoch, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
@@ -16,13 +17,13 @@ import { freeRecordSpace } from '../format/freed-record.js';
 import { isFull, type Pool } from '../disks/pool.js';
 import { recordBytesOf, type RecordHeader } from '../format/record.js';
 import { recordAt, SegmentWalk } from '../segments/scanner.js';
-import { SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
+import { SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
 import { MissedFrees } from './missed-frees.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
 import type { Segment } from '../segments/segment.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
 import type { FoundRecord, SegmentUse, SegmentFilter } from '../api/storage.js';
-import { DISCARDED_BLOBS_MAX, RECORD_HEADER_BYTES } from '../limits.js';
+import { DISCARDED_BLOBS_MAX, RECORD_HEADER_BYTES, SYNCED_FREES_MAX } from '../limits.js';
 
 /** What a scan learned of a segment of an earlier epoch. Bounded by the number of segment files. */
 interface Sealed {
@@ -53,6 +54,8 @@ export class Freeing {
   /** The locations that `discard` has not been able to free yet. */
   readonly #discarded = new Set<Location>();
   readonly #missed = new MissedFrees();
+  /** The segments of each disk in which records were freed last. Freeing does not sync them. */
+  readonly #unsynced = new Map<DiskSegments, LRUCache<SegmentId, true>>();
   /**
    * For segments that no scan has seen: those with a freed record, the sizes of large ones, and the bytes that the
    * index references. All three are bounded by the number of files.
@@ -128,6 +131,25 @@ export class Freeing {
     return freedBytes;
   }
 
+  /** See `Storage.syncFrees`. */
+  async syncFrees(): Promise<void> {
+    const syncs = [...this.#unsynced].map(async ([diskSegments, segments]) => {
+      for (const segment of [...segments.keys()]) {
+        await this.#withFile(diskSegments, segment, 'write', (file) => file.sync());
+      }
+      // An emptied segment was deleted.
+      await diskSegments.disk?.syncDirectory(SEGMENT_DIRECTORY);
+    });
+    const outcomes = await allSettled(syncs);
+    if (outcomes.some(({ status }) => status === 'rejected')) this.#pool.leavesRecords = true;
+  }
+
+  #noteUnsynced(diskSegments: DiskSegments, segment: SegmentId): void {
+    const segments = this.#unsynced.get(diskSegments) ?? new LRUCache({ max: SYNCED_FREES_MAX });
+    segments.set(segment, true);
+    this.#unsynced.set(diskSegments, segments);
+  }
+
   #takesWrites(disk: DiskNumber): boolean {
     return this.#pool.options.diskSet.disk(disk) !== undefined && !this.#pool.isReadOnly(disk);
   }
@@ -163,6 +185,7 @@ export class Freeing {
       returned = await freeRecordSpace(file, this.#identity(diskSegments, segment), offset, bytes);
     };
     if (!(await this.#withFile(diskSegments, segment, 'write', free))) return leave();
+    this.#noteUnsynced(diskSegments, segment);
     diskSegments.punchesHoles = returned;
     if (returned) this.#pool.space.take(disk, -bytes);
     const sealed = this.#sealed.get(key);
