@@ -8,6 +8,11 @@ import { errorSchema, errorFrom } from '../../pool/process/error-message.js';
 import type { Verb, InputOf, AnswerOf } from '../operations.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
 
+const PROXY_HINTS = new Map([
+  [429, 'Repeat the command later.'],
+  [500, 'The request may have taken effect. Check that before you repeat it.'],
+]);
+
 /** A server that is silent for this long has lost the request. */
 const SILENCE_MS = 300_000;
 
@@ -102,8 +107,7 @@ export class AdminClient {
     // A cluster's node that finds no leader answers with an S3 error, and a proxy with a page of its own.
     const reason = /<Message>([^<]*)/.exec(body)?.[1] ?? `it answered with the status ${status}`;
     if (status >= 502) throw new OperatingError('ENOTCONN', `${this.#base.origin} is unavailable: ${reason}`);
-    const mayPass = status === 429 || status === 500;
-    const hint = mayPass ? 'Repeat the command.' : "Give the console's address, and not that of the S3 server.";
+    const hint = PROXY_HINTS.get(status) ?? "Give the console's address, and not that of the S3 server.";
     throw new OperatingError(
       'EPROTO',
       `${this.#base.origin} answered with the status ${status}, and not as the admin API does`,

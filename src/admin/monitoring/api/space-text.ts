@@ -8,7 +8,7 @@ export function spaceText(
   known: { readonly free_bytes: number; readonly usable_bytes: number } | undefined,
 ): string {
   const used = `${formatBytes(usedBytes)} used`;
-  if (known === undefined) return `${used}; the free space is unknown, because a store tells no size`;
+  if (known === undefined) return `${used}; the free space is unknown, because a store reports no size`;
   return `${used}, ${formatBytes(known.free_bytes)} free of ${formatBytes(known.usable_bytes)} usable`;
 }
 

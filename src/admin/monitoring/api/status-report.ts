@@ -144,7 +144,7 @@ export const diskReportSchema = v.object({
   used_bytes: count,
   free_bytes: count,
   size_unknown: about(
-    'It is a store that tells no size, so its size and its free space are nominal.',
+    'It is a store that reports no size, so its size and its free space are nominal.',
     v.optional(flag),
   ),
   free_inodes: about(

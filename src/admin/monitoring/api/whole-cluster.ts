@@ -54,7 +54,7 @@ export const clusterStatusSchema = v.object({
     v.nullish(
       v.object({
         used_bytes: count,
-        usable_bytes: about('This field and the next are null if a store tells no size.', v.nullable(count)),
+        usable_bytes: about('This field and the next are null if a store reports no size.', v.nullable(count)),
         free_bytes: about('How much more users can store, in the standard class.', v.nullable(count)),
       }),
     ),

@@ -22,17 +22,19 @@ export async function discardReceipt(
       : undefined;
   if (snapshot?.heldUntilSeconds === 0) await dependencies.snapshots.delete(snapshot.name, true);
   await dropPlan(dependencies, receipt.records);
-  await metadataStore.cleanUp(async (change) => {
-    asReceiver(change);
-    change.quotas.enforced = false;
-    for (const ino of [receipt.records, receipt.data]) {
-      const file = await change.inode(ino);
-      if (file !== undefined) await activeInodes.removeOrphan(change, file);
-    }
-    putMirror(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
-    // A backup does not hold the writers of objects.
-    if (promotes && receipt.restores === 'all') dependencies.ownerQuotas.recountUsers(change);
-  });
+  const commit = (): Promise<void> =>
+    metadataStore.cleanUp(async (change) => {
+      asReceiver(change);
+      change.quotas.enforced = false;
+      for (const ino of [receipt.records, receipt.data]) {
+        const file = await change.inode(ino);
+        if (file !== undefined) await activeInodes.removeOrphan(change, file);
+      }
+      putMirror(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
+    });
+  // A backup does not hold the writers of objects.
+  if (promotes && receipt.restores === 'all') await dependencies.ownerQuotas.recountUsersAfter(commit);
+  else await commit();
   if (row.holds === undefined && receipt.madeDirectory === true) {
     await removeIfEmpty(dependencies, directory).catch(ignoreFailure);
   }

@@ -34,7 +34,7 @@ export interface ReceiverDependencies extends ReadDependencies {
   readonly xattrs: Xattrs;
   readonly packer: Packer;
   readonly quotas: Pick<QuotaKeeper, 'set'>;
-  readonly ownerQuotas: Pick<OwnerQuotaKeeper, 'recountUsers'>;
+  readonly ownerQuotas: Pick<OwnerQuotaKeeper, 'recountUsersAfter'>;
   readonly space: Space;
   readonly writer: BlobWriter;
   readonly writeBack: Pick<WriteBack, 'room'>;

@@ -9,7 +9,7 @@
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, orElse, refuse } from '../../../base/errors.js';
+import { orElse, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { changedInode, decodeInode, hasName, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
@@ -35,8 +35,17 @@ async function directoryOf(change: MetadataTransaction, row: InodeRow): Promise<
   return value === undefined ? 0 : decodeVersionLink({ key, value }).bucket;
 }
 
+function resetUsage(change: MetadataTransaction, owners: readonly OwnerId[]): void {
+  const uncounted = { countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 };
+  for (const owner of owners) {
+    const quota = change.ownerQuotas.get(owner);
+    if (quota !== undefined) change.ownerQuotas.put(owner, { ...quota, ...uncounted });
+  }
+}
+
 export class OwnerQuotaKeeper {
   readonly #task: Task;
+  #pauses = 0;
 
   constructor(private readonly options: OwnerQuotaKeeperOptions) {
     const what = 'counting the usage of owners';
@@ -75,27 +84,24 @@ export class OwnerQuotaKeeper {
   }
 
   /**
-   * Counts the quotas of S3 users again after this commit, which charges them for objects that have arrived without a
-   * writer.
+   * Counts the quotas of S3 users again after `commit`, which charges them for objects that have arrived without a
+   * writer. They may not fit into one entry of the log, so they are reset first, while the count pauses. After a crash,
+   * either the caller repeats the call, or all of them are reset.
    */
-  recountUsers(change: MetadataTransaction): void {
-    const users = [...this.options.metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'));
-    if (users.length > 0) this.#recount(change, users);
-  }
-
-  /** The quotas that do not fit into one entry of the log follow in further transactions. */
-  #recount(change: MetadataTransaction, users: readonly OwnerId[]): void {
-    const uncounted = { countFrom: 0, countEnd: change.newIno(), usedBytes: 0, usedInodes: 0 };
-    for (const owner of users.slice(0, RECOUNTED_QUOTAS_MAX)) {
-      const quota = change.ownerQuotas.get(owner);
-      if (quota !== undefined) change.ownerQuotas.put(owner, { ...quota, ...uncounted });
+  async recountUsersAfter(commit: () => Promise<void>): Promise<void> {
+    const { metadataStore } = this.options;
+    const users = [...metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'));
+    this.#pauses++;
+    try {
+      while (users.length > 0) {
+        const batch = users.splice(0, RECOUNTED_QUOTAS_MAX);
+        await metadataStore.cleanUp(async (change) => resetUsage(change, batch));
+      }
+      await commit();
+    } finally {
+      this.#pauses--;
+      this.resume();
     }
-    const rest = users.slice(RECOUNTED_QUOTAS_MAX);
-    change.onCommit(() => {
-      // `resume` would not see the new rows yet.
-      this.#task.run();
-      if (rest.length > 0) this.options.transact(async (next) => this.#recount(next, rest)).catch(ignoreFailure);
-    });
   }
 
   /** Returns false if the owner has no quota. @throws OperatingError EROFS */
@@ -113,6 +119,7 @@ export class OwnerQuotaKeeper {
    * Returns the quotas that are being counted, each with its next inode. The one that is furthest behind comes first.
    */
   #counting(): { readonly owner: OwnerId; readonly from: number }[] {
+    if (this.#pauses > 0) return [];
     const rows = [...this.options.metadataStore.ownerQuotas.rows].filter(([, row]) => isCounting(row));
     return rows.map(([owner, { countFrom }]) => ({ owner, from: countFrom })).sort((a, b) => a.from - b.from);
   }
