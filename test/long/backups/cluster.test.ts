@@ -92,6 +92,16 @@ void t.test('a cluster sends and receives', { skip: skip || lacksEtcd() }, async
     await a.json('backup', 'run', CLUSTER, 'whole');
     await a.json('backup', 'restore', CLUSTER, '--from', address, '--path', 'sent/later', '--into', 'back');
     t.ok(await exists(join(a.mountpoint, 'back', 'later')));
+
+    const usedBytes = async (): Promise<number> => (await a.json<{ used_bytes: number }>('status', CLUSTER)).used_bytes;
+    const before = await usedBytes();
+    const slowly = ['--from', address, '--path', 'sent', '--into', 'resumed', '--limit', '1M'];
+    const restoring = a.ostraka(['backup', 'restore', CLUSTER, ...slowly], true);
+    t.ok(await reaches(restoring, async () => (await usedBytes()) >= before + MiB), 'the restore has begun');
+    await vaultSshd.killSessions();
+    t.match(await restoring, { code: 0 }, 'it connects again');
+    const wanted = await describeTree(join(a.mountpoint, 'sent'));
+    t.same(differences(wanted, await describeTree(join(a.mountpoint, 'resumed'))), []);
   });
   t.match(await a.ostraka(['check', CLUSTER], true), { code: 0 });
   t.notMatch((await snapshotsOf(vault)).join(), /receiving/);

@@ -11,6 +11,7 @@ import { inodeKey } from '../../../../src/metadata/index/schema/tables.js';
 import type { OwnerId } from '../../../../src/metadata/index/schema/quota-row.js';
 import type { Caller, Ino } from '../../../../src/engine/namespace/api/namespace.js';
 import type { Owner, Part, Upload } from '../../../../src/engine/namespace/api/object-store.js';
+import { RECOUNTED_QUOTAS_MAX } from '../../../../src/engine/namespace/limits.js';
 import { isCounting } from '../../../../src/engine/namespace/transactions/owner-quotas.js';
 import type { QuotaLimits } from '../../../../src/engine/namespace/tree/quota-keeper.js';
 import { checkRows } from '../check.js';
@@ -151,6 +152,36 @@ t.test('the count is right under concurrent changes, and continues after a crash
     await checkRows(next.index);
   }
   t.ok(resumed > 0);
+});
+
+t.test('a recount reaches more users than one entry holds, also if a crash follows its commit', async (t) => {
+  const rig = await BucketRig.open(t);
+  const { pool } = rig;
+  const { metadataStore, ownerQuotas } = pool.namespace;
+  const users = Array.from({ length: RECOUNTED_QUOTAS_MAX }, (_, at): OwnerId => `user:a${at}`);
+  await limit(pool, 'uid:1');
+  const wrong = { ...must(metadataStore.ownerQuotas.rows.get('uid:1'), 'it is set'), usedBytes: 7, usedInodes: 7 };
+  await put(rig, 'object', 10, bob);
+  for (const batch of [users, ['user:bob'] as const]) {
+    await metadataStore.change(async (change) => {
+      for (const user of batch) change.ownerQuotas.put(user, wrong);
+    });
+  }
+
+  let committed = 0;
+  await ownerQuotas.recountUsersAfter(async () => {
+    ownerQuotas.resume();
+    await ownerQuotas.settled();
+    t.same(used(pool, 'user:bob'), [0, 0], 'the count waits for the commit');
+    committed = pool.log.entries.length;
+  });
+  const entries = pool.log.entries.slice(0, committed);
+  const crashed = await openPool(t, { storage: pool.storage.copy(), entries, epoch: 2 });
+  for (const each of [pool, crashed]) {
+    await each.namespace.idle();
+    t.same(used(each, 'user:a0'), [0, 0]);
+    t.same(used(each, 'user:bob'), [1, 10]);
+  }
 });
 
 t.test('an S3 user is charged for what the user writes, whoever shares the uid', async (t) => {
