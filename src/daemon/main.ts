@@ -15,9 +15,12 @@ import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
+import { exists } from '../base/owned-files.js';
+import { hostFiles } from '../base/user-folders.js';
 import { nodeNotRunning } from '../pool/config/cluster-settings.js';
 import { ownFolders, poolPaths } from '../pool/config/folders.js';
 import { parseMountOptions } from '../pool/config/mount-options.js';
+import { clusterOfStore } from '../pool/config/partition-name.js';
 import { readDefinition } from '../pool/config/pool-definition.js';
 import { settleState } from '../pool/config/state-on-disks.js';
 import { summaryOf, type StatusReport } from '../admin/monitoring/api/status-report.js';
@@ -208,7 +211,9 @@ async function main(args: readonly string[]): Promise<number> {
     // The mount of a cluster has no keys.
     isEncrypted = keys !== undefined || (definition.cluster !== undefined && definition.encryption !== undefined);
     // A cluster's processes must not starve a local member of etcd.
-    if (definition.cluster === undefined) nativeIo().raisePriority(DAEMON_NICE_STEPS);
+    const cluster = clusterOfStore(name);
+    const isHostStore = cluster !== undefined && (await exists(hostFiles(folders, cluster).folder));
+    if (definition.cluster === undefined && !isHostStore) nativeIo().raisePriority(DAEMON_NICE_STEPS);
     await learnDescriptorLimit();
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);

@@ -25,3 +25,6 @@ export function partitionSuffix(pool: string): number | undefined {
 
 /** Returns the name of the pool that is the store of a cluster's host. */
 export const storePool = (cluster: string): string => `${cluster}-store`;
+
+/** Reverses `storePool`. An ordinary pool may have such a name too. */
+export const clusterOfStore = (pool: string): string | undefined => /^(.+)-store$/.exec(pool)?.[1];

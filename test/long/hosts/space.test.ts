@@ -1,6 +1,7 @@
 /** A cluster reclaims the space of partly unused blobs, also for a write to another partition (I18). */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { randomBytes } from 'node:crypto';
+import { getPriority } from 'node:os';
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -24,6 +25,8 @@ t.test('a cluster that is nearly full', { skip: lacksOwnNetwork || lacksEtcd(), 
       `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`,
     );
   }
+  const { daemon_pid: pid } = await machines.json<{ daemon_pid: number }>('h1', 'ostraka status big-store');
+  t.ok(pid > 0 && getPriority(pid) === getPriority(), 'the store does not outrank etcd, with which it shares a unit');
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big alice');
   const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
   const endpoint = `http://${machines.place('h1').address}:9000`;
