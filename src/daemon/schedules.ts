@@ -44,7 +44,8 @@ export function createSchedules(
       index: pool.index,
       store: snapshots,
       inherited: front?.shared?.schedule,
-      createPart: front && (async (name, identity) => snapshots.createPart(name, true, await partOf(front, identity))),
+      createPart:
+        front && (async (name, identity) => snapshots.create(name, true, 'data', false, await partOf(front, identity))),
       tasks: tasks.group(dependencies),
       gate,
       bases: () => schedules.backups.neededSnapshots(),

@@ -113,6 +113,32 @@ t.test('the parts of a snapshot', async (t) => {
     { covered: [0, 2], absent: [], missing: [1], gaps: 1 },
     'may lack keys that moved',
   );
+  t.same(
+    await restore([part('a'), part('a'), part('a', { at: 60, identity: 'two' })]),
+    { covered: [0, 1, 2], absent: [], missing: [], gaps: 1 },
+    'are not made one by their name',
+  );
+
+  const changes: AnyRequest[] = [];
+  const change = (request: AnyRequest, last: object) =>
+    complete(request, (partition, sent) => {
+      if (sent.verb !== 'snapshot-list') changes.push(sent);
+      return { done: true, items: [partition === 2 ? last : part('a')] };
+    });
+  const rollback = { verb: 'snapshot-rollback', name: 'a' };
+  await t.rejects(change(rollback, other), /nothing was rolled back, because of partition 2/);
+  t.same(changes, []);
+  await change(rollback, part('a'));
+  t.match(
+    [...new Set(changes.map(({ identity }) => identity))],
+    { length: 1, 0: /^\w{32}$/ },
+    'also before a rollback',
+  );
+  t.same(
+    (await change({ verb: 'snapshot-hold', name: 'a', until: 1 }, other)).missing,
+    [2],
+    'are all needed for a hold',
+  );
 });
 
 t.test('a request reaches only as far as its operation allows', async (t) => {

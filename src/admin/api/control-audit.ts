@@ -61,14 +61,14 @@ export class ControlAudit {
   }
 
   #begin(call: Call): Running | undefined {
-    const { verb, ...fields } = call.request;
+    const { verb, on_host: host, ...fields } = call.request;
     const { fields: named = [], answer = [], as, when } = call.operation.audit ?? {};
     const isRecorded = when?.(fields) ?? isChange(call);
     if (!isRecorded) return undefined;
 
     // A command of an earlier version does not introduce itself. Only the daemon's own user can connect.
     const caller = call.caller ?? { uid: ownCaller().uid, user: ownCaller().user };
-    const details: Record<string, unknown> = { path: caller.path };
+    const details: Record<string, unknown> = { path: caller.path, on_host: host };
     for (const name of named) {
       if (fields[name] !== undefined) details[detailName(verb, name)] = detailValue(name, fields[name]);
     }

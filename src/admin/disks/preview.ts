@@ -3,7 +3,7 @@ import { withDirectory } from '../../data/disk/identity/disk-opener.js';
 import { checkUnused } from '../../data/disk/identity/superblock-file.js';
 import { placeOpener, capacityAt } from '../../data/disk/places.js';
 import { probeDisk } from '../monitoring/health/probe.js';
-import { previewCodes, type SpacePreview } from '../../pool/offline/space-preview.js';
+import { previewCodes, sizeWarnings, type SpacePreview } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { checkNewDisk } from './new-disk.js';
@@ -33,5 +33,5 @@ export async function previewNewDisk(
   const capacity = await capacityAt(added.directory);
   const after = new Forecast([...disks, { ...added, ...capacity, active: true }]);
   const codes = previewCodes(after, defined.all(), [added.group], new Forecast(disks));
-  return { codes, warnings: [...warnings, ...after.warnings(defined.all())] };
+  return { codes, warnings: [...warnings, ...sizeWarnings([...disks, capacity]), ...after.warnings(defined.all())] };
 }

@@ -2,8 +2,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
-import { systemRandom } from '../../base/async/clock.js';
-import { newUuid } from '../../base/data/ids.js';
 import { about, count, flag, integer, text, uuid } from '../../base/data/schemas.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { scheduleReportSchema } from '../monitoring/api/status-report.js';
@@ -13,7 +11,16 @@ import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Host } from '../api/host.js';
 import { operation, always, scoped } from '../api/operation.js';
 import type { TaskPage } from '../api/paged-task.js';
-import { holdsWhole, partOf, planChange, planCreation, planDiff, planReading } from './parts.js';
+import {
+  holdsWhole,
+  partOf,
+  planCreation,
+  planDeletion,
+  planDiff,
+  planHold,
+  planReading,
+  planRollback,
+} from './parts.js';
 import {
   snapshotReportSchema,
   snapshotReport,
@@ -50,6 +57,8 @@ const steps = {
   }),
 };
 
+const identityField = about('In a cluster, a node gives all parts of the new snapshot the same one.', v.optional(uuid));
+
 /** The default names of the snapshots that are being taken, so that commands that start together get different ones. */
 const naming = new Set<string>();
 
@@ -58,9 +67,8 @@ async function create(
   given: string | undefined,
   identity: string | undefined,
 ): Promise<Snapshot> {
-  const part = cluster && (await partOf(cluster, identity ?? newUuid(systemRandom)));
-  const take = (name: string): Promise<Snapshot> =>
-    part === undefined ? namespace.snapshots.create(name) : namespace.snapshots.createPart(name, false, part);
+  const part = cluster && (await partOf(cluster, identity));
+  const take = (name: string): Promise<Snapshot> => namespace.snapshots.create(name, false, 'data', false, part);
   if (given !== undefined) return take(given);
   const name = timeName(clock.now().seconds, (each) => namespace.snapshots.get(each) !== undefined || naming.has(each));
   naming.add(name);
@@ -76,7 +84,7 @@ export const snapshotOperations = [
     changes: true,
     request: {
       name: about('The default is the time.', v.optional(text)),
-      identity: about('In a cluster, a node gives all parts of a snapshot the same one.', v.optional(uuid)),
+      identity: identityField,
     },
     plan: planCreation,
     answer: snapshotReportSchema,
@@ -184,8 +192,8 @@ export const snapshotOperations = [
     route: 'each',
     access: 'token',
     changes: true,
-    request: rollbackFields,
-    plan: planReading,
+    request: { ...rollbackFields, identity: identityField },
+    plan: planRollback,
     answer: taskPageSchema(rollbackItemSchema, rollbackStateSchema),
     steps,
     audit: { fields: ['name', 'path'], answer: ['state'] },
@@ -199,7 +207,7 @@ export const snapshotOperations = [
     access: 'console',
     changes: true,
     request: { name: text },
-    plan: planChange,
+    plan: planDeletion,
     answer: taskPageSchema(v.unknown(), deletionStateSchema),
     steps,
     audit: { fields: ['name'], answer: ['state'] },
@@ -223,7 +231,7 @@ export const snapshotOperations = [
     access: 'console',
     changes: true,
     request: { name: text, until: about('Seconds since 1970. A hold can never be shortened.', integer(0)) },
-    plan: planChange,
+    plan: planHold,
     answer: snapshotReportSchema,
     audit: { fields: ['name', 'until'] },
     run: async (host, { name, until }) => {

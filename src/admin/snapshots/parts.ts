@@ -1,7 +1,7 @@
 /** Finds the part that each partition has of a cluster's snapshot. */
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
@@ -20,7 +20,7 @@ import type { SnapshotReport } from './reports.js';
 
 export async function partOf(
   cluster: Pick<RestOfCluster, 'partitions' | 'mapRevision'>,
-  identity: string,
+  identity: string = newUuid(systemRandom),
 ): Promise<Omit<ClusterPart, 'hadSplitBuckets'>> {
   return { identity, partitions: cluster.partitions(), bucketMap: await cluster.mapRevision() };
 }
@@ -36,13 +36,14 @@ export async function holdsWhole({ pool, clock }: Host, snapshot: Snapshot, path
   return isBucket && snapshot.part?.hadSplitBuckets === false;
 }
 
-export function planCreation(
-  { name }: { readonly name?: string | undefined },
-  { hasOlderNodes }: Partitions,
-): Promise<Plan> {
+function newIdentity({ hasOlderNodes }: Partitions): string | undefined {
+  return hasOlderNodes === true ? undefined : newUuid(systemRandom);
+}
+
+export function planCreation({ name }: { readonly name?: string | undefined }, partitions: Partitions): Promise<Plan> {
   const fields = {
     name: name ?? timeName(systemClock.now().seconds, never),
-    identity: hasOlderNodes === true ? undefined : newUuid(systemRandom),
+    identity: newIdentity(partitions),
   };
   return Promise.resolve({ fieldsFor: () => fields });
 }
@@ -83,8 +84,8 @@ function noSuchSnapshot(name: string): OperatingError {
   });
 }
 
-/** For a deletion or a hold, which concerns the parts that are left. */
-export async function planChange({ name }: { readonly name: string }, partitions: Partitions): Promise<Plan> {
+/** A deletion concerns the parts that are left. */
+export async function planDeletion({ name }: { readonly name: string }, partitions: Partitions): Promise<Plan> {
   const lists = await listEverywhere(partitions);
   const parts = partsNamed(lists, name);
   return {
@@ -100,9 +101,14 @@ export async function planChange({ name }: { readonly name: string }, partitions
 function gapsBetween(parts: readonly SnapshotReport[], name: string): string[] {
   const times = parts.map((each) => each.created_at);
   const seconds = Math.max(...times) - Math.min(...times);
+  if (seconds * 1000 <= SNAPSHOT_GAP_MS) return [];
+  // The command of an earlier release gives each part its own identity too, but takes them together.
+  if (new Set(parts.map(identityOf)).size > 1) {
+    return [`separate commands took the parts of "${name}", ${seconds} s apart, so they show different states.`];
+  }
   const maps = new Set(parts.map(({ cluster }) => cluster?.bucket_map));
   const mayHaveMoved = maps.size > 1 || maps.has(undefined);
-  if (!mayHaveMoved || seconds * 1000 <= SNAPSHOT_GAP_MS) return [];
+  if (!mayHaveMoved) return [];
   return [
     `the partitions took their parts of "${name}" ${seconds} s apart. If keys moved in between, all parts lack them, and an earlier snapshot has them.`,
   ];
@@ -137,8 +143,13 @@ async function existedAt(
   return fieldsOf(answer).existed !== false;
 }
 
+interface ReadingPlan extends Plan {
+  /** Why these partitions cannot give a part that is needed. */
+  readonly lacking: ReadonlyMap<number, OperatingError>;
+}
+
 /** For a request that reads a snapshot. It needs every part that may have had files at its path. */
-export async function planReading(reading: Reading, partitions: Partitions): Promise<Plan> {
+export async function planReading(reading: Reading, partitions: Partitions): Promise<ReadingPlan> {
   const { name } = reading;
   const lists = await listEverywhere(partitions);
   const parts = partsNamed(lists, name);
@@ -154,6 +165,7 @@ export async function planReading(reading: Reading, partitions: Partitions): Pro
     if (isNeeded) lacking.set(partition, lists.missing.get(partition) ?? missingPart(name));
   }
   return {
+    lacking,
     gaps: needsOthers ? gapsBetween([...parts.values()], name) : [],
     fieldsFor(partition) {
       const part = parts.get(partition);
@@ -161,6 +173,24 @@ export async function planReading(reading: Reading, partitions: Partitions): Pro
       return { name: part.name };
     },
   };
+}
+
+/** A hold that lacks a part protects only some of the files. */
+export async function planHold({ name }: { readonly name: string }, partitions: Partitions): Promise<Plan> {
+  const { fieldsFor } = await planReading({ name }, partitions);
+  return { fieldsFor };
+}
+
+/** @throws OperatingError if a part is lacking, because the rollback of the others would mix two states */
+export async function planRollback(reading: Reading, partitions: Partitions): Promise<Plan> {
+  const plan = await planReading(reading, partitions);
+  const [first] = plan.lacking;
+  if (first !== undefined) {
+    const [partition, { code, message, hint }] = first;
+    refuse(code, `nothing was rolled back, because of partition ${partition}: ${message}`, hint);
+  }
+  const identity = newIdentity(partitions);
+  return { ...plan, fieldsFor: (partition) => ({ ...plan.fieldsFor(partition), identity }) };
 }
 
 function missingPart(name: string): OperatingError {

@@ -7,6 +7,7 @@ import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
+import { partOf } from './parts.js';
 import { restoreFields } from './reports.js';
 import { shownPath, snapshotNamed, storedPaths } from './tasks.js';
 
@@ -79,7 +80,7 @@ export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>):
 
 export function rollbackTask(
   host: Host,
-  request: Parsed<typeof rollbackFields>,
+  request: Parsed<typeof rollbackFields> & { readonly identity?: string | undefined },
 ): PagedTask<RollbackItem, RollbackState> {
   const { rollbacks, snapshots } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
@@ -91,6 +92,7 @@ export function rollbackTask(
     try {
       const totals = await rollbacks.run(snapshot, top, {
         presentName,
+        presentPart: host.cluster && (await partOf(host.cluster, request.identity)),
         moved: host.cluster?.movedBuckets(),
         onPresent: ({ name }) => (task.state = { ...task.state, present: name }),
         onProgress: (progress) => {

@@ -134,7 +134,9 @@ export class Task {
   fail(thrown: unknown): void {
     const error = asOperatingError(thrown);
     if (this.stopped) return;
-    const { what, everyMs = 0, retry = TASK_RETRY } = this.spec;
+    const { what, effect, everyMs = 0, retry: ownRetry = TASK_RETRY } = this.spec;
+    // If the gate has closed under the step, a long pause would keep the pool degraded after the outage.
+    const retry = this.context.gate?.refusal(effect) === undefined ? ownRetry : TASK_RETRY;
     if (error.code !== this.#error?.code) {
       this.context.log('warn', `${what} failed: ${error.message}`, { code: error.code });
     }

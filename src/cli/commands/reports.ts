@@ -41,7 +41,7 @@ export function classFields({ classes, index, survival, awaiting_conversion: awa
 
 export function printClassTable(output: Output, classes: readonly ClassReport[]): void {
   const rows = classes.map(({ name, code, compression, group, disks, survives, survives_now: now, ...space }) => {
-    const sizes = [space.stored_bytes, space.free_bytes].map(formatSize);
+    const sizes = [space.stored_bytes, space.free_unknown === true ? null : space.free_bytes].map(formatSize);
     return [
       name,
       code,

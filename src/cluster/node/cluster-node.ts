@@ -439,7 +439,11 @@ export class ClusterNode {
     const { view, whole } = must(this.#components, 'the node is running');
     const { all_partitions: isForAll, on_host: host } = call.request;
     const plain = { ...call, request: withoutReach(call.request) };
-    if (isForAll !== true) return typeof host === 'string' ? whole.askStore(host, plain) : this.#handle(asked, plain);
+    if (isForAll !== true) {
+      if (typeof host !== 'string') return this.#handle(asked, plain);
+      // The store's own audit log is no part of the cluster's.
+      return this.#runAudited(call, () => whole.askStore(host, plain));
+    }
     // Each of these means one place. The same inode number is another file in each partition.
     const single = ['on_host', 'bucket', 'ino', 'file', 'files', 'points'].find(
       (field) => call.request[field] !== undefined,

@@ -41,7 +41,7 @@ import { openPlace, placeOpener, capacityAt } from '../../data/disk/places.js';
 import { indexRisks } from '../members/index-risks.js';
 import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
 import { describeZoneLoss } from '../members/zone-loss.js';
-import { previewCodes, type SpacePreview } from './space-preview.js';
+import { previewCodes, sizeWarnings, type SpacePreview } from './space-preview.js';
 
 export interface CreateOptions {
   readonly folders: Folders;
@@ -138,6 +138,7 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
   }
   const measured = await measure({ disks, zoneOf }, groups);
   const warnings = [
+    ...sizeWarnings(measured),
     ...fileSystemWarnings(disks),
     ...(await sharedDeviceWarnings(disks.map((disk, index) => ({ ...disk, zone: zoneOf[index] })))),
   ];

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { about, count, flag, text, texts, type Infer } from '../../base/data/schemas.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Forecast, Layout } from '../../data/storage/disks/forecast.js';
+import type { Forecast, ForecastDisk, Layout } from '../../data/storage/disks/forecast.js';
 
 export const spacePreviewSchema = v.object({
   codes: v.array(
@@ -44,4 +44,10 @@ export function previewCodes(
       };
     });
   });
+}
+
+/** Warns if the figures rest on a size that is unknown. */
+export function sizeWarnings(disks: readonly Pick<ForecastDisk, 'nominal'>[]): string[] {
+  if (disks.every(({ nominal }) => nominal === undefined)) return [];
+  return ['a store reports no size, so the real space is unknown. Give its size in its address, such as size=2T.'];
 }

@@ -63,6 +63,22 @@ t.test('a held task takes its step when the gate opens', async (t) => {
   t.equal(starts.length, 1);
 });
 
+t.test('a step that an outage has cut short does not take its long pause', async (t) => {
+  let refusal: OperatingError | undefined;
+  const step = async (isRetry: boolean): Promise<void> => {
+    if (isRetry) return;
+    refusal = new OperatingError('EROFS', 'read-only');
+    throw refusal;
+  };
+  const { clock, task } = rig({ retry: { firstMs: 600_000, maxMs: 600_000 }, step }, { refusal: () => refusal });
+  task.start(1);
+  await clock.advance(5000);
+  t.ok(task.failure);
+  refusal = undefined;
+  await clock.advance(5000);
+  t.equal(task.failure, undefined);
+});
+
 t.test('cleanup that fails is repeated, and holds up no other', async (t) => {
   const { clock, tasks } = rig({});
   const failuresLeft = { slow: 3, quick: 1 };

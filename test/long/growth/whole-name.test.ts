@@ -87,6 +87,8 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
       t.match(stdout, /free space is unknown/);
       t.notMatch(stdout, /TiB/);
     }
+    const preview = await ostraka('init', 'other', '--disk', store.address('other'), '--dry-run');
+    t.match(preview.stderr, /the real space is unknown/);
   });
 
   await t.test('a backup that lacks a partition does not pass for a whole one', async (t) => {
@@ -131,6 +133,7 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
     const { code, stderr } = await node.ostraka(['snapshot', 'restore', CLUSTER, 'half', '/box'], true);
     t.equal(code, 1);
     t.match(stderr, /partition near\.1:[^]*no snapshot "half", so its files are left out/);
+    t.match((await ostraka('snapshot', 'list', CLUSTER)).stderr, /"near\.1" has no part of these snapshots: .*half/);
   });
 
   await t.test('scheduled snapshots go together, although their names differ', async (t) => {
@@ -171,6 +174,7 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 1_800_000 }, 
       code: 1,
       stderr: /gone.*not rolled back/,
     });
+    t.notMatch((await ostraka('snapshot', 'list', CLUSTER)).stderr, /before-rollback/, 'its parts belong together');
     await client.send(new s3.DeleteBucketCommand({ Bucket: 'gone' }));
     await ostraka('snapshot', 'restore', CLUSTER, 'split', '/gone');
     t.same(await keysOf('gone'), keys);

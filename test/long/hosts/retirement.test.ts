@@ -58,6 +58,7 @@ t.test('retiring a host', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000
   await t.test("another node replaces a host's disk", async (t) => {
     t.match((await cluster.run('h1', 'disk replace big@h3 /mnt/a /mnt/b --watch')).stdout, /disk remove big@h3 1/);
     await cluster.run('h2', 'disk remove big@h3 1');
+    t.match((await cluster.run('h1', 'audit big')).stdout, /disk.remove.*on.host\W+h3/);
     t.match(await cluster.json('disk list big-store', 'h3'), [{ path: '/mnt/b' }]);
     t.match(await cluster.json('disk list big-store', 'h1'), [{ path: '/mnt/a' }]);
     t.match((await cluster.run('h1', 'disk list big@h9', true)).stderr, /has no host "h9"/);

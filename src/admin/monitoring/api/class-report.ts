@@ -45,6 +45,7 @@ export const classReportSchema = v.object({
     v.nullable(count),
   ),
   free_bytes: about('Classes that share disks share this space too.', count),
+  free_unknown: about('The free space rests on the nominal size of a store.', v.optional(flag)),
 });
 export type ClassReport = Infer<typeof classReportSchema>;
 

@@ -90,7 +90,7 @@ function addSpace(scrape: Scrape, status: StatusReport): void {
     'The space that shared data saves, before redundancy.',
     status.dedup?.saved_bytes ?? 0,
   );
-  const perClass = (field: 'stored_bytes' | 'free_bytes' | 'survives_now'): Series[] =>
+  const perClass = (field: 'stored_bytes' | 'survives_now'): Series[] =>
     (status.classes ?? []).map((each) => [{ class: each.name }, each[field]]);
   scrape.gauge(
     'class_stored_bytes',
@@ -100,7 +100,7 @@ function addSpace(scrape: Scrape, status: StatusReport): void {
   scrape.gauge(
     'class_free_bytes',
     'The space for more data in a storage class.',
-    isKnown ? perClass('free_bytes') : null,
+    (status.classes ?? []).map((each) => [{ class: each.name }, each.free_unknown === true ? null : each.free_bytes]),
   );
   scrape.gauge(
     'class_disks_may_fail',

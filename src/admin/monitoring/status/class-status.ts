@@ -9,10 +9,11 @@ import { describeNeed, disksOfClass, usesDisk } from '../../../pool/members/clas
 import { indexGroup } from '../../../pool/members/index-protection.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { AwaitingReport, ClassDescription, ClassReport } from '../api/class-report.js';
-import type { StatusReport } from '../api/status-report.js';
+import type { DiskReport, StatusReport } from '../api/status-report.js';
 import type { ClassFacts, HealthFacts } from '../health/verdict.js';
 import { AWAITING_FILES_COUNTED, PROBE_WAIT_MS } from '../limits.js';
 import { type Evidence, PoolSurvival } from './pool-survival.js';
+import { isSpaceUnknown } from './space-status.js';
 
 export function describeClass({ settings }: Pool, row: ClassRow): ClassDescription {
   const compression = formatCompression(row.number === 0 ? settings.compressionLevel : row.compressionLevel);
@@ -29,6 +30,7 @@ type Observed = Pick<Evidence, 'lost' | 'shared' | 'counted' | 'damaged'>;
 export async function reportClasses(
   pool: Pool,
   observed: Observed,
+  disks: readonly DiskReport[],
 ): Promise<{ status: ClassesStatus; facts: Pick<HealthFacts, 'classes' | 'weakest' | 'shortfalls'> }> {
   const { classes, space, loans, metadataStore } = pool.namespace;
   const { defined } = classes;
@@ -49,7 +51,8 @@ export async function reportClasses(
   const facts: ClassFacts[] = [];
   for (const row of defined.all()) {
     const uses = (disk: number): boolean => usesDisk(defined, row, disk);
-    const { availableBytes: freeBytes, refusal } = await space.capacity(row.number);
+    const { availableBytes: freeBytes, usableBytes, refusal } = await space.capacity(row.number);
+    const ownDisks = disks.filter(({ number }) => uses(number));
     reports.push({
       ...describeClass(pool, row),
       ...survival.ofClass(row),
@@ -57,6 +60,7 @@ export async function reportClasses(
       stored_bytes:
         observed.counted === undefined ? null : survival.codesOf(row).reduce((sum, { bytes }) => sum + bytes, 0),
       free_bytes: freeBytes,
+      ...(isSpaceUnknown(ownDisks, usableBytes) && { free_unknown: true }),
     });
     facts.push({
       title: describeNeed(defined, row),

@@ -107,7 +107,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     group: pool.namespace.classes.defined.groupOf(report.number) || null,
   }));
   const voters = voterReports(pool);
-  const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged });
+  const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged }, disks);
   const { copies, troubles } = await copiesAndTroubles(options);
   // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
   const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;

@@ -317,9 +317,7 @@ async function prepareHost(session: Session, wanted: WantedHost, invitation: Inv
   if (host.isReturning !== true) return { host, store, isReturning: false };
   const resume = (client: Client): Promise<Host> =>
     withConnection(session, host, (connection) => resumeIdentity(connection, client, wanted));
-  const resumed = await withPool({ ...session, keyFile: undefined }, storePool(cluster), title, resume, {
-    quiet: true,
-  });
+  const resumed = await withPool({ ...session, keyFile: undefined }, storePool(cluster), title, resume);
   return { host: resumed, store, isReturning: true };
 }
 

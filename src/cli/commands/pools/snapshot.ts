@@ -288,16 +288,33 @@ async function scheduleAll(session: Session, counts: ScheduleChange | undefined)
   await forPartitions(session, request, show, { isBrief: true });
 }
 
+interface PartitionList {
+  readonly pool: string;
+  readonly partition: number;
+  readonly snapshots: readonly ListedSnapshot[];
+}
+
+/** Returns a warning if a partition has no part of a snapshot that was taken in its time. */
+function lackingIn({ pool, partition, snapshots }: PartitionList, lists: readonly PartitionList[]): string[] {
+  const known = new Set(snapshots.flatMap(({ name, cluster }) => [name, cluster?.identity]));
+  const isLacking = ({ name, cluster }: ListedSnapshot): boolean =>
+    cluster !== undefined && partition < cluster.partitions && !known.has(name) && !known.has(cluster.identity);
+  const lacking = lists.flatMap((each) => each.snapshots.filter(isLacking));
+  const names = new Set(lacking.map(({ name }) => name));
+  return names.size === 0 ? [] : [`pool "${pool}" has no part of these snapshots: ${[...names].join(', ')}`];
+}
+
 async function listAll(session: Session): Promise<ListedSnapshot[]> {
-  const lists: { pool: string; snapshots: ListedSnapshot[] }[] = [];
-  const collect: Show = async ({ output, pool }, client) => {
+  const lists: PartitionList[] = [];
+  const collect: Show = async ({ output, pool, part }, client) => {
     const snapshots = await listSnapshots(output, client);
     output.result({ snapshots });
-    lists.push({ pool, snapshots });
+    lists.push({ pool, partition: part?.partition ?? 0, snapshots });
   };
   await forPartitions(session, { verb: 'snapshot-list', sizes: true }, collect, { isBrief: true });
   const rows = lists.flatMap(({ pool, snapshots }) => snapshots.map((each) => [pool, ...rowOf(each)]));
   session.output.table(['POOL', ...HEADINGS], rows, [3]);
+  session.output.warnings(lists.flatMap((own) => lackingIn(own, lists)));
   return lists.flatMap(({ snapshots }) => snapshots);
 }
 

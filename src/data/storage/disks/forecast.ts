@@ -15,7 +15,7 @@ const UNUSABLE_SHARE_WARNED = 0.05;
 /** Wider codes save little space, and make every repair read more disks. */
 const USUAL_DATA_SHARDS = [1, 2, 3, 4, 6, 8, 12];
 
-export interface ForecastDisk extends Pick<Capacity, 'totalBytes' | 'freeBytes'> {
+export interface ForecastDisk extends Pick<Capacity, 'totalBytes' | 'freeBytes' | 'nominal'> {
   readonly fileSystem?: string | undefined;
   readonly directory: string;
   readonly zone: string | undefined;

@@ -22,7 +22,7 @@ export async function discardReceipt(
       : undefined;
   if (snapshot?.heldUntilSeconds === 0) await dependencies.snapshots.delete(snapshot.name, true);
   await dropPlan(dependencies, receipt.records);
-  const commit = (): Promise<void> =>
+  const commit = async (): Promise<unknown> =>
     metadataStore.cleanUp(async (change) => {
       asReceiver(change);
       change.quotas.enforced = false;

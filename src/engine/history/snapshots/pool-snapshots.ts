@@ -171,6 +171,7 @@ export class PoolSnapshots implements api.SnapshotStore {
   ): Promise<api.Snapshot> {
     const { activeInodes, scheduler, writeBack, metadataStore, nodesKnow } = this.#options;
     checkName(name);
+    const isPart = part !== undefined && (await this.#allowParts());
     const hasFull = (): boolean => metadataStore.features.has('full-snapshots');
     const full = needsFull || nodesKnow === undefined || hasFull() || (await nodesKnow('full-snapshots'));
     if (needsRoom === 'data' || !this.#set.indexHasRoom()) await writeBack.room();
@@ -190,7 +191,7 @@ export class PoolSnapshots implements api.SnapshotStore {
           // Every snapshot after a full one must be full.
           const row = { ...this.#newRow(change, name, scheduled), full: full || hasFull() };
           const hadSplitBuckets = metadataStore.splitBuckets.size > 0;
-          return part === undefined ? row : { ...row, part: { ...part, hadSplitBuckets } };
+          return isPart ? { ...row, part: { ...part, hadSplitBuckets } } : row;
         }, full);
       } catch (error) {
         if (!(error instanceof MirrorChanging)) throw error;
@@ -198,18 +199,13 @@ export class PoolSnapshots implements api.SnapshotStore {
     }
   }
 
-  async createPart(
-    name: string,
-    scheduled: boolean,
-    part: Omit<ClusterPart, 'hadSplitBuckets'>,
-  ): Promise<api.Snapshot> {
+  /** Enables the feature that a cluster's part needs, unless a node could not read it. */
+  async #allowParts(): Promise<boolean> {
     const { metadataStore, changes, nodesKnow } = this.#options;
-    if (!metadataStore.features.has('cluster-snapshots')) {
-      const mayGain = nodesKnow === undefined || (await nodesKnow('cluster-snapshots'));
-      if (!mayGain) return this.create(name, scheduled);
-      await changes.first('cluster-snapshots', async () => undefined);
-    }
-    return this.create(name, scheduled, 'data', false, part);
+    if (metadataStore.features.has('cluster-snapshots')) return true;
+    const mayGain = nodesKnow === undefined || (await nodesKnow('cluster-snapshots'));
+    if (mayGain) await changes.first('cluster-snapshots', async () => undefined);
+    return mayGain;
   }
 
   /**

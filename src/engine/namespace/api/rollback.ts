@@ -2,6 +2,7 @@
  * The interface for returning a tree to a snapshot. Paths are lists of names from the pool's root, with one character
  * for each byte.
  */
+import type { ClusterPart } from '../../../metadata/index/schema/snapshot-rows.js';
 import type { MovedBuckets, Omission, Snapshot } from './snapshots.js';
 
 export interface RollbackProgress {
@@ -22,6 +23,7 @@ export interface RollbackOptions {
   readonly moved?: MovedBuckets | undefined;
   /** The name for the snapshot of the present. */
   readonly presentName: string;
+  readonly presentPart?: Omit<ClusterPart, 'hadSplitBuckets'> | undefined;
   /** Is called once that snapshot is durable, and before anything changes. */
   readonly onPresent?: (present: Snapshot) => void;
   /** Is called after each step. If it throws, the rollback ends; what was changed stays. */

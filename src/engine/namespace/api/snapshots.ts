@@ -131,11 +131,16 @@ export interface SnapshotStore {
 
   /**
    * @param scheduled true if a schedule takes the snapshot, and may delete it
+   * @param part a partition gives it. While a node could not read it, the snapshot has none.
    * @throws OperatingError EEXIST, EINVAL (the name), ENOSPC (the pool is full, or has SNAPSHOTS_MAX), EROFS
    */
-  create(name: string, scheduled?: boolean, needsRoom?: 'data' | 'index', needsFull?: boolean): Promise<Snapshot>;
-  /** Works like `create` in a partition. While a node could not read `part`, the snapshot has none. */
-  createPart(name: string, scheduled: boolean, part: Omit<ClusterPart, 'hadSplitBuckets'>): Promise<Snapshot>;
+  create(
+    name: string,
+    scheduled?: boolean,
+    needsRoom?: 'data' | 'index',
+    needsFull?: boolean,
+    part?: Omit<ClusterPart, 'hadSplitBuckets'>,
+  ): Promise<Snapshot>;
   /**
    * Removes a snapshot at once. Its data is released in the background, also after a crash; see `released`. It works on
    * a full pool.

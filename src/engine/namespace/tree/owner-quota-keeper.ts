@@ -88,7 +88,7 @@ export class OwnerQuotaKeeper {
    * writer. They may not fit into one entry of the log, so they are reset first, while the count pauses. After a crash,
    * either the caller repeats the call, or all of them are reset.
    */
-  async recountUsersAfter(commit: () => Promise<void>): Promise<void> {
+  async recountUsersAfter(commit: () => Promise<unknown>): Promise<void> {
     const { metadataStore } = this.options;
     const users = [...metadataStore.ownerQuotas.rows.keys()].filter((each) => each.startsWith('user:'));
     this.#pauses++;
