@@ -2,6 +2,8 @@
 export const SUBCODES = {
   /** EIO: some data cannot be read without the disk that is to be given up. */
   wouldLoseData: 'would-lose-data',
+  /** EIO: the data is damaged or gone, so another attempt would fail too. */
+  dataLost: 'data-lost',
   /** EEXIST: a deleted user had this name. */
   nameOfDeletedUser: 'name-of-deleted-user',
   /** EPROTO: by this machine's clock, the server's certificate is not valid yet, or no longer. */
@@ -11,3 +13,6 @@ export const SUBCODES = {
   /** EPROTO: the answer is not that of the admin API, and may be that of a proxy. */
   foreignAnswer: 'foreign-answer',
 } as const;
+
+/** The message of the S3 error InternalError for `dataLost`. A pool recognises it in the answer of a store. */
+export const LOST_OBJECT_MESSAGE = 'The data of this object is damaged.';

@@ -15,8 +15,9 @@ import { within } from '../../base/async/waiting.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
+import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
-import { steady } from '../../base/tasks/backoff.js';
+import { backoffMs, steady } from '../../base/tasks/backoff.js';
 import { Task } from '../../base/tasks/task.js';
 import type { Lease } from '../api/key-value.js';
 import { HOST_STATES_PREFIX } from '../api/keys.js';
@@ -84,6 +85,9 @@ function lastingLoss({ problems }: StatusReport): string | undefined {
   return problems.find(({ code }) => code === 'blobs-lost')?.message;
 }
 
+/** While a loss lasts, its scrub is repeated, because another host may have been down or full. */
+const RESCRUB = { firstMs: 3_600_000, maxMs: 30 * DAY_MS };
+
 /** Opens a key slot with a key that this machine keeps. @throws OperatingError EACCES if it has none */
 type Unlock = (slots: ClusterSlots) => Promise<PoolKeys>;
 
@@ -109,7 +113,7 @@ class Supervisor {
   #admittedVersion = 0;
   /** The store's finding that it has lost data, and the one for which each partition was last scrubbed. */
   #loss: string | undefined;
-  readonly #scrubbed = new Map<string, string>();
+  readonly #scrubbed = new Map<string, { readonly loss: string; readonly runs: number; readonly againMs: number }>();
   #lastAnswer: { readonly status: StatusReport | undefined; readonly atMs: number } | undefined;
   #reported = { text: '', atMs: 0 };
 
@@ -307,13 +311,16 @@ class Supervisor {
     const { config } = await readRegistry(connection.kv);
     const scrub = async (partition: number): Promise<void> => {
       const pool = partitionName(host.cluster, partition);
-      if (this.#scrubbed.get(pool) === loss) return;
+      const last = this.#scrubbed.get(pool);
+      const isKnown = last?.loss === loss;
+      if (isKnown && systemClock.monotonicMs() < last.againMs) return;
       await askPool(host, pool, async (client) => {
         // A run in progress may have passed those shards.
         const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
         if (['running', 'waiting', 'paused'].includes(job.state)) return;
         await client.request({ verb: 'job', kind: 'scrub', action: 'start' });
-        this.#scrubbed.set(pool, loss);
+        const runs = isKnown ? last.runs + 1 : 1;
+        this.#scrubbed.set(pool, { loss, runs, againMs: systemClock.monotonicMs() + backoffMs(RESCRUB, runs) });
         this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
       });
     };

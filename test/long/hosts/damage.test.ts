@@ -75,6 +75,7 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
     t.match(JSON.stringify(found.host_problems), /"h4","message":"[^"]*too few intact shards/);
     const printed = async (command: string): Promise<string> =>
       (await machines.run('h1', `ostraka ${command} big --json`, true)).stdout;
+    t.match(await machines.run('h1', 'ostraka heal big.1 --watch', true), { stdout: /"big.1" may lose data/ });
     await until('doctor knows it', async () => (await printed('doctor')).includes('Host \\"h4\\"'), WAIT_MS);
     await until('it is an event', async () => (await printed('events')).includes('host-problem'), WAIT_MS);
     await machines.run('h1', 'ostraka scrub big --cancel');

@@ -311,6 +311,14 @@ function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Gen
   }
 }
 
+/** Names the disk that stops the writes, if others have much more room. */
+function fullestOf(disks: readonly DiskFacts[]): string {
+  const [fullest, ...others] = [...disks].sort((a, b) => a.report.free_bytes - b.report.free_bytes);
+  if (fullest === undefined) return '';
+  const muchBytes = 2 * fullest.report.free_bytes + POOL_FREE_BYTES_MIN;
+  return others.some(({ report }) => report.free_bytes > muchBytes) ? `. ${named(fullest)} has the least room` : '';
+}
+
 function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
   const measured = disks.filter(
     (disk) => !isUnavailable(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied,
@@ -358,7 +366,7 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
       yield problem(
         'pool-full',
         'failing',
-        `The pool is full${under}. Delete files, or run "ostraka disk add"${snapshots}`,
+        `The pool is full${under}. Delete files, or run "ostraka disk add"${snapshots}${fullestOf(targets)}`,
       );
     }
   }

@@ -99,7 +99,17 @@ async function countedStatus({ output }: Context, client: Client): Promise<Statu
     status = await requestStatus(client);
   }
   output.endProgress();
-  return status;
+  return withLossesOfHosts(client, status);
+}
+
+/** A partition learns only by reading that a store has lost shards, so the cluster's figure may be lower. */
+async function withLossesOfHosts(client: Client, status: StatusReport): Promise<StatusReport> {
+  const { cluster, disks_may_fail: own = 0, survival } = status;
+  if (!cluster) return status;
+  const whole = await client.request({ verb: 'status-all' }).catch(ignoreFailure);
+  const disks = whole?.partitions[cluster.partition]?.disks_may_fail ?? own;
+  if (disks >= own) return status;
+  return { ...status, disks_may_fail: disks, survival: survival && { ...survival, zones_may_fail: null } };
 }
 
 /**

@@ -9,6 +9,7 @@ import { OperatingError } from '../../../base/errors.js';
 import { BLOB_SHARDS_MAX, FRAME_BYTES, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../../../base/native/native-io.js';
 import { plural } from '../../../base/plural.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
@@ -159,6 +160,7 @@ function together(first: readonly ShardFailure[], second: readonly ShardFailure[
 
 /** The error of a fetch that found fewer than k good shards among so many `records`. */
 export function tooFew({ k, m }: StripeGeometry, records: number, failures: readonly ShardFailure[]): OperatingError {
+  const isDamaged = failures.length > 0 && failures.every(({ error }) => ['EBADMSG', 'ENODATA'].includes(error.code));
   const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
   return new OperatingError(
     'EIO',
@@ -166,6 +168,7 @@ export function tooFew({ k, m }: StripeGeometry, records: number, failures: read
     {
       hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
       cause: failures[0]?.error,
+      subcode: isDamaged ? SUBCODES.dataLost : undefined,
     },
   );
 }

@@ -6,10 +6,12 @@
  * sequence 0 of a new generation, and makes its changes from sequence 1 on. Those sort after everything that an earlier
  * writer can have sent.
  */
+import type { Buffer } from 'node:buffer';
 import type { Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { isUuid, newUuid } from '../../../base/data/ids.js';
 import { ignoreFailure } from '../../../base/errors.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import {
   CATALOG_PREFIX,
   catalogKey,
@@ -83,8 +85,9 @@ export class Catalog {
     return this.#mutex.enqueue(async () => {
       await this.#load();
       const key = this.#keys.at(-1);
-      const object = key === undefined ? undefined : await this.#store.read(key);
-      if (key === undefined || object === undefined || decodeCatalog(key, object) !== 'damaged') return;
+      if (key === undefined) return;
+      const isIntact = (object?: Buffer): boolean => object === undefined || decodeCatalog(key, object) !== 'damaged';
+      if ((await this.#store.read(key).then(isIntact, ignoreCodes('EBADMSG'))) === true) return;
       this.#store.health.checksumErrors++;
       if (this.owned) await this.#write(this.contents);
     });

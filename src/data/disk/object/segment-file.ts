@@ -6,10 +6,15 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
+import { ignoreCodes } from '../../../base/expected-errors.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import { STORE_READS_MAX, STORE_RECORD_BYTES_MAX } from '../limits.js';
 import { ObjectFile, type Opening } from './object-file.js';
 import { pieceKey, type Piece, type SegmentObjects } from './segment-objects.js';
+
+/** An object that the store has lost reads as damaged bytes, so that a walk goes on to the other records (I16). */
+const LOST_BYTE = 0xff;
+const ignoreLost = ignoreCodes('EBADMSG');
 
 export class SegmentFile extends ObjectFile {
   readonly #objects: SegmentObjects;
@@ -48,8 +53,8 @@ export class SegmentFile extends ObjectFile {
     if (bytes === 0) return Buffer.alloc(0);
     // Most reads are for a header, which begins an object and needs no listing.
     if (offset % SHARD_ALIGN_BYTES === 0 && this.#objects.cached(this.path, offset, offset + bytes) === undefined) {
-      const content = await this.readObject(offset, 0, bytes);
-      if (content.length === bytes) return content;
+      const content = await this.readObject(offset, 0, bytes).catch(ignoreLost);
+      if (content?.length === bytes) return content;
     }
     const { pieces, to } = await this.#objects.list(this.path, offset, offset + bytes);
     const size = to === Infinity ? Math.max(endOf(this.#last), endOf(pieces.at(-1))) : Infinity;
@@ -58,8 +63,10 @@ export class SegmentFile extends ObjectFile {
     const requests = new Semaphore(STORE_READS_MAX);
     const readPiece = async (piece: Piece): Promise<void> => {
       const from = Math.max(offset, piece.offset);
-      const content = await this.readObject(piece.offset, from - piece.offset, Math.min(end, endOf(piece)) - from);
-      content.copy(out, from - offset);
+      const until = Math.min(end, endOf(piece));
+      const content = await this.readObject(piece.offset, from - piece.offset, until - from).catch(ignoreLost);
+      if (content === undefined) out.fill(LOST_BYTE, from - offset, until - offset);
+      else content.copy(out, from - offset);
     };
     const wanted = pieces.filter((piece) => Math.max(offset, piece.offset) < Math.min(end, endOf(piece)));
     await Promise.all(wanted.map((piece) => requests.run(() => readPiece(piece))));

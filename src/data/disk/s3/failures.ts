@@ -1,6 +1,8 @@
 /** Sorts what the AWS SDK throws into operating errors, and says which of them are worth another attempt. */
+import type { Buffer } from 'node:buffer';
 import { isTlsFailure } from '../../../base/crypto/authorities.js';
 import { OperatingError, type ErrnoName } from '../../../base/errors.js';
+import { LOST_OBJECT_MESSAGE } from '../../../base/subcodes.js';
 
 /**
  * Why another attempt may succeed. A `lost` request got no answer although later ones did, and a `silent` store answers
@@ -93,6 +95,20 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   return new StoreError('EIO', `a request to the store failed: ${message || name}`, { disk, transience: 'failed' });
 }
 
+/**
+ * Yields the pieces of an answer. A store that meets damage within an object can only close the connection, so that
+ * does not make it unreachable. If it is, the next attempt finds that out.
+ */
+export async function* piecesOfAnswer(body: AsyncIterable<Buffer>, disk: string): AsyncGenerator<Buffer> {
+  try {
+    yield* body;
+  } catch (thrown) {
+    const error = storeFailure(thrown, disk);
+    if (error.code !== 'ENOTCONN') throw error;
+    throw new StoreError('EIO', 'the answer of the store ended within the object', { disk, transience: 'failed' });
+  }
+}
+
 /** MinIO reports an internal error if its disk fills up during an upload. Only the message gives the cause. */
 function hasFilledUp(name: string, message: string): boolean {
   return name === 'InternalError' && /no space left on device/i.test(message);
@@ -108,6 +124,7 @@ function refusal(status: number, name: string, message: string, disk: string): S
   if (name === 'NoSuchBucket') {
     return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
   }
+  if (status === 500 && message === LOST_OBJECT_MESSAGE) return fail('EBADMSG', 'the store cannot read the object');
   if (status === 507 || FULL.test(name) || hasFilledUp(name, message)) return fail('ENOSPC', 'the store is full');
   if (status === 429 || THROTTLED.test(name)) {
     return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });

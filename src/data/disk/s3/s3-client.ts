@@ -20,7 +20,7 @@ import type { StoreAddress } from './address.js';
 import { backupRisks } from './backup-risks.js';
 import { harmfulSetting } from './bucket-settings.js';
 import { credentialsFor, type StoreCredentials } from './credentials.js';
-import { statusOf, StoreError } from './failures.js';
+import { piecesOfAnswer, statusOf, StoreError } from './failures.js';
 import { BUCKET_SETTINGS_AGE_MS, FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import { ObjectVersions } from './object-versions.js';
@@ -219,7 +219,7 @@ export class S3ObjectClient implements VersionedClient {
       const whole = Buffer.allocUnsafe(range === undefined ? 0 : Math.min(range.bytes, ContentLength ?? 0));
       const pieces: Buffer[] = [];
       let filled = 0;
-      for await (const piece of Body as AsyncIterable<Buffer>) {
+      for await (const piece of piecesOfAnswer(Body as AsyncIterable<Buffer>, this.address)) {
         received();
         if (position >= end) break;
         const wanted = piece.subarray(Math.max(0, start - position), end - position);

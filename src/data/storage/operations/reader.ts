@@ -15,6 +15,7 @@ import { NO_DISK, type BlobId, type DiskNumber } from '../../../base/data/ids.js
 import { FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import type { ShardFailure, ShardRecord } from '../../disk/device/stripe.js';
 import type { HeldFile } from '../segments/file-cache.js';
 import { FrameFetch } from './frame-fetch.js';
@@ -341,9 +342,10 @@ export class Reader {
       // Slow disks are gone around at first; if that was one too many, all are waited for.
       const timed =
         attempt === 0 ? slowDisks.begin((waitedMs) => this.#prefetcher.excuses(asked, waitedMs)) : undefined;
-      const { opened, leftOut } = await this.#open(location, shards, findings, timed ? location.k : shards.length);
+      const enough = timed ? location.k : shards.length;
+      const { opened, leftOut, deleted } = await this.#open(location, shards, findings, enough);
       try {
-        if (opened.length < location.k) throw this.#tooFew(location, opened.length);
+        if (opened.length < location.k) throw this.#tooFew(location, opened.length, deleted);
         const failures = await stripeIo.fetch(
           geometryOf(location),
           this.#records(location, opened),
@@ -433,10 +435,11 @@ export class Reader {
     shards: readonly number[],
     findings: Findings,
     enough = shards.length,
-  ): Promise<{ opened: Opened[]; leftOut: number[] }> {
+  ): Promise<{ opened: Opened[]; leftOut: number[]; deleted: number }> {
     const opened: Opened[] = [];
     const waiting = new Map<number, Promise<void>>();
     let over = false;
+    let deleted = 0;
     for (const shard of this.#quick(location, shards, enough)) {
       const { disk, segment } = placeOf(location, shard);
       const diskSegments = this.#pool.segmentsOn(disk);
@@ -451,6 +454,7 @@ export class Reader {
         const { code } = this.#pool.ioFailed(disk, object, 'read', error, segment);
         if (findings === 'quiet' || this.#pool.options.diskSet.disk(disk) !== object) return;
         // A segment that is gone: what it held is not there.
+        if (code === 'ENOENT') deleted++;
         this.#report(location, shard, code === 'ENOENT' ? 'ENODATA' : code);
       };
       const opening = held.then((file) => {
@@ -464,7 +468,7 @@ export class Reader {
     }
     if (waiting.size > 0) await this.#openedInTime(waiting, () => opened.length >= enough);
     over = true;
-    return { opened, leftOut: [...waiting.keys()] };
+    return { opened, leftOut: [...waiting.keys()], deleted };
   }
 
   /** Waits for all, or after a while until there are enough. */
@@ -543,12 +547,15 @@ export class Reader {
     return true;
   }
 
-  #tooFew({ k, m }: Location, there: number): OperatingError {
+  /** @param deleted the number of shards whose segment files are gone */
+  #tooFew({ k, m, shards }: Location, there: number, deleted: number): OperatingError {
+    const givenUp = shards.filter(({ disk }) => this.#pool.failed(disk)).length;
     return new OperatingError(
       'EIO',
       `${plural(k, 'good shard is', 'good shards are')} needed, but only ${there} of ${k + m} can be found on online disks`,
       {
         hint: 'Bring the missing disks back online. "ostraka status" lists them.',
+        subcode: givenUp + deleted > m ? SUBCODES.dataLost : undefined,
       },
     );
   }

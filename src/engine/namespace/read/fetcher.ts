@@ -12,6 +12,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../../base/limits.js';
+import { SUBCODES } from '../../../base/subcodes.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import { contentBytesOf } from '../../../base/data/location.js';
@@ -29,7 +30,7 @@ export class BlobGone extends Error {
 
 function withoutRow(blob: BlobId): Error {
   return blob === GIVEN_UP
-    ? new OperatingError('EIO', 'this data was lost, and has been given up')
+    ? new OperatingError('EIO', 'this data was lost, and has been given up', { subcode: SUBCODES.dataLost })
     : new BlobGone(`blob ${blob}`);
 }
 

@@ -1,5 +1,6 @@
 /** The errors of the S3 API: one list of codes, and the translation of the store's errors into them. */
 import { OperatingError, asOperatingError, type ErrnoName } from '../../../base/errors.js';
+import { LOST_OBJECT_MESSAGE, SUBCODES } from '../../../base/subcodes.js';
 import { LockError } from '../../../engine/namespace/api/locks.js';
 import { QuotaError } from '../../../engine/namespace/api/quota-error.js';
 import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
@@ -195,6 +196,7 @@ export function asS3Error(thrown: unknown): S3Error {
     return new S3Error('QuotaExceeded', `The quota is exceeded: ${thrown.message}.`, { cause: thrown });
   }
   const cause = asOperatingError(thrown);
+  if (cause.subcode === SUBCODES.dataLost) return new S3Error('InternalError', LOST_OBJECT_MESSAGE, { cause });
   const [code, message] = BY_ERRNO[cause.code] ?? ['InternalError'];
   return new S3Error(code, message, { cause });
 }

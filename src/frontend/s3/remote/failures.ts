@@ -28,7 +28,19 @@ export interface Failure {
   readonly summary: string | undefined;
 }
 
-const PROPERTIES = ['disk', 'path', 'hint', 'reason', 'partition', 's3Code', 'status', 'fields', 'headers', 'summary'];
+const PROPERTIES = [
+  'disk',
+  'path',
+  'hint',
+  'subcode',
+  'reason',
+  'partition',
+  's3Code',
+  'status',
+  'fields',
+  'headers',
+  'summary',
+];
 
 export function failureOf(error: OperatingError): Failure {
   const properties = Object.fromEntries(Object.entries(error).filter(([name]) => PROPERTIES.includes(name)));

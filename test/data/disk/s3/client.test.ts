@@ -7,7 +7,7 @@ import { systemRandom } from '../../../../src/base/async/clock.js';
 import type { ObjectClient } from '../../../../src/data/disk/object/object-client.js';
 import { tryStore } from '../../../../src/data/disk/object/store-trial.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
-import { CONNECTIONS_MAX } from '../../../../src/data/disk/s3/limits.js';
+import { CONNECTIONS_MAX, FAILED_ATTEMPTS_MAX } from '../../../../src/data/disk/s3/limits.js';
 import { until } from '../../../support/pool.js';
 import { checkClient } from './client-suite.js';
 import { FaultyProxy, s3Error, type Exchange, type Fault } from './faulty-proxy.js';
@@ -74,6 +74,8 @@ await t.test('a read survives a hang before and within the answer, and a cut', a
     };
   proxy.next(hang, half(false), half(true));
   t.ok(data.equals(await hasty.read('a')));
+  proxy.next(...Array.from({ length: FAILED_ATTEMPTS_MAX }, () => half(true)));
+  await t.rejects(client.read('a'), { code: 'EIO' }, 'an object that always breaks off is bad, and the store is not');
   proxy.next(() => ({ status: 200, body: data }));
   t.ok(
     data.subarray(99_000, 199_000).equals(await client.read('a', { offset: 99_000, bytes: 100_000 })),
