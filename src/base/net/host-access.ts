@@ -4,8 +4,9 @@
 import { readFile } from 'node:fs/promises';
 import { isIPv6 } from 'node:net';
 import * as v from 'valibot';
+import { systemClock } from '../async/clock.js';
 import { readAuthorities } from '../crypto/authorities.js';
-import { refuse } from '../errors.js';
+import { ignoreFailure, refuse } from '../errors.js';
 import { ignoreAbsent, ignoreCodes } from '../expected-errors.js';
 import { foldersOf, hostFiles, type HostFiles } from '../user-folders.js';
 
@@ -19,17 +20,33 @@ export const STORE_PORT_OFFSET = 2;
 
 const filesOf = (cluster: string): HostFiles => hostFiles(foldersOf(process.env, process.geteuid?.() ?? 0), cluster);
 
+const LIST_REREAD_MS = 1000;
+
 /** Returns the id of the host whose store has this prefix. */
 export const hostOfPrefix = (prefix: string): string => prefix.replace(/\/.*/, '');
 
 /** Returns where a host serves its store now, if this machine's copy of the list of hosts tells that. */
-export async function currentEndpoint(cluster: string, hostId: string): Promise<string | undefined> {
+async function currentEndpoint(cluster: string, hostId: string): Promise<string | undefined> {
   const text = await readFile(filesOf(cluster).hosts, 'utf8').catch(ignoreAbsent);
   const list = v.safeParse(listSchema, text);
   const place = list.success ? list.output.hosts.find(({ id }) => id === hostId) : undefined;
   if (place === undefined) return undefined;
   const host = isIPv6(place.host) ? `[${place.host}]` : place.host;
   return `https://${host}:${place.port + STORE_PORT_OFFSET}`;
+}
+
+/** Returns a function that tells a store's present endpoint. A client may outlive the address of that host. */
+export function followEndpoint(cluster: string, hostId: string, first: string): () => Promise<{ url: URL }> {
+  let endpoint = Promise.resolve(first);
+  let readMs = -Infinity;
+  return async () => {
+    const nowMs = systemClock.monotonicMs();
+    if (nowMs - readMs >= LIST_REREAD_MS) {
+      readMs = nowMs;
+      endpoint = endpoint.then(async (last) => (await currentEndpoint(cluster, hostId).catch(ignoreFailure)) ?? last);
+    }
+    return { url: new URL(await endpoint) };
+  };
 }
 
 /** @throws OperatingError EACCES if this machine is no host of the cluster, or the error of reading its files */

@@ -200,11 +200,13 @@ export async function checkSameCluster({ files, cluster }: Host, invitation: Inv
 /**
  * Gets a machine admitted, and writes its files and its store. A host that is in the list already needs no valid
  * invitation.
+ * @param checkNewcomer runs before a new store is created, which would hide the disks that are not mounted yet
  */
 export async function prepareJoiner(
   folders: Folders,
   wanted: WantedHost,
   invitation: Invitation,
+  checkNewcomer: (host: Host) => Promise<void>,
 ): Promise<{ host: Host; store: Store }> {
   const resolved = await resolveHost(folders, wanted);
   const { files, cluster } = resolved;
@@ -225,6 +227,7 @@ export async function prepareJoiner(
     await writeHost(host);
   }
   if (oldDisks.length > 0) await importStore(host, wanted, oldDisks);
+  else if (!hasStore && (await knownHosts(host)) === undefined) await checkNewcomer(host);
   return { host, store: await ensureStore(host, wanted) };
 }
 

@@ -7,6 +7,7 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { tryPort } from '../../base/net/ports.js';
+import { parseCode } from '../../base/values/code.js';
 import { isActive } from '../../engine/durability/jobs/progress.js';
 import type { DrainResult } from '../../engine/durability/repair/drain.js';
 import { removeNode } from '../registry/changes.js';
@@ -20,7 +21,7 @@ import { isSamePlace, portOf } from './machine/host.js';
 import { DRAIN_RETRY_MS, HOSTS_MIN, PORT_MS } from './machine/limits.js';
 import { askPool, partitionStates } from './machine/pools.js';
 import { awaitRedundancy, awaitServices, waitingFor } from './readiness.js';
-import { checkRoom, ROOM_HINT } from './room.js';
+import { checkRoom, checkZones, ROOM_HINT } from './room.js';
 
 /** Removes the node and the member of etcd, unless a successor with the same name or address has made them its own. */
 async function release(connection: Connection, old: HostRecord, isDead: boolean): Promise<Waiting | void> {
@@ -228,7 +229,10 @@ export async function retireHost(
     const partitions = isFormed ? await partitionStates(connection) : [];
     const status = partitions.find((each) => storeIn(each, old) !== undefined);
     if (status !== undefined) {
-      if (old.state === 'active' && !force) await checkRoom(connection, partitions, old);
+      if (old.state === 'active' && !force) {
+        checkZones(parseCode(status.code), staying, name);
+        await checkRoom(connection, partitions, old);
+      }
       const disk = String(storeIn(status, old)?.number);
       await askPool(host, status.pool, (client) =>
         isDead

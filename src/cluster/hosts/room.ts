@@ -4,10 +4,11 @@ import { POOL_FREE_BYTES_MIN } from '../../admin/monitoring/limits.js';
 import type { Client } from '../../admin/operations.js';
 import { onHost } from '../../admin/partition-answers.js';
 import { must } from '../../base/assert.js';
-import { ignoreFailure, refuse } from '../../base/errors.js';
-import { parseCode } from '../../base/values/code.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { type Code, parseCode } from '../../base/values/code.js';
 import { formatBytes } from '../../base/values/readable.js';
 import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
+import { checkCode } from '../../pool/config/code.js';
 import { storeIn } from '../registry/host-stores.js';
 import { type HostRecord, presentHosts } from '../registry/hosts.js';
 import type { Connection } from './machine/connection.js';
@@ -25,6 +26,22 @@ async function shardBytesOn(
   const ask = (client: Client): Promise<StatusReport> => onHost(client, other.name).request({ verb: 'status' });
   const store = await askPool(host, host.cluster, ask).catch(ignoreFailure);
   return store?.used_bytes ?? partitions.reduce((sum, each) => sum + (storeIn(each, other)?.shard_bytes ?? 0), 0);
+}
+
+/** @throws OperatingError EINVAL if a zone would hold more shards of a blob than the code can lose */
+export function checkZones(code: Code, staying: readonly Pick<HostRecord, 'zone'>[], name: string): void {
+  // The partitions refuse too few stores in their own words.
+  if (staying.length < code.k + code.m) return;
+  const zones = staying.map(({ zone }) => zone);
+  try {
+    checkCode(code, zones);
+  } catch (thrown) {
+    refuse(
+      'EINVAL',
+      `without "${name}", the cluster would not survive the loss of a zone: ${asOperatingError(thrown).message}`,
+      'Nothing was changed. Join a host in another zone first, or add --force.',
+    );
+  }
 }
 
 /** The figures are in the terms of the standard class. @throws OperatingError ENOSPC */

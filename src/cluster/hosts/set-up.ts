@@ -119,6 +119,23 @@ function checkSamePredecessor(cluster: string, list: HostList, own: HostRecord, 
   refuse('EEXIST', `this host has joined already, and not in place of "${replaces}"`, hint);
 }
 
+function hasSameNameOrAddress(host: Host, other: HostRecord): boolean {
+  return other.name === host.name || isSamePlace(other, host);
+}
+
+/** @throws OperatingError EEXIST if a host that stays has the name or the address of this one */
+export function checkPlaceIsFree(host: Host, list: HostList, replaces: string | undefined): void {
+  const old = replaces === undefined ? undefined : hostNamed(presentHosts(list), replaces, host.cluster);
+  const others = presentHosts(list).filter(({ id }) => id !== old?.id && id !== host.id);
+  const same = others.find((other) => hasSameNameOrAddress(host, other));
+  if (same === undefined) return;
+  refuse(
+    'EEXIST',
+    `host "${same.name}" has this name or address`,
+    `If this machine has its disks, mount them, and repeat the command. If they are lost, take its place with --replace ${same.name}.`,
+  );
+}
+
 /** @param first the hosts as they were read before the lock is taken */
 async function addOwnRecord(
   connection: Connection,
@@ -137,9 +154,8 @@ async function addOwnRecord(
   }
   await connection.until(() => checkMayJoin(connection.kv));
   const members = await etcd.members();
-  const hasSameNameOrAddress = (other: HostRecord): boolean => other.name === host.name || isSamePlace(other, host);
   for (const other of presentHosts(first.list)) {
-    if (other !== old && !hasSameNameOrAddress(other) && first.states.has(other.id)) {
+    if (other !== old && !hasSameNameOrAddress(host, other) && first.states.has(other.id)) {
       const runsEtcd = memberOf(members, other) !== undefined;
       await checkPorts(other, 'this machine', runsEtcd ? ['admission', 'etcd', 'etcdPeers'] : ['admission']);
     }
@@ -148,14 +164,7 @@ async function addOwnRecord(
   const add = async (): Promise<Waiting | void> => {
     const { list } = await connection.hosts();
     const others = presentHosts(list).filter(({ id }) => id !== old?.id && id !== host.id);
-    const same = others.find(hasSameNameOrAddress);
-    if (same !== undefined) {
-      refuse(
-        'EEXIST',
-        `host "${same.name}" has this name or address`,
-        `If that machine is dead, take its place with --replace ${same.name}.`,
-      );
-    }
+    checkPlaceIsFree(host, list, replaces);
     const record = { ...recordOf(host, store), joining: true };
     if (old === undefined) return connection.putHosts(record);
 
@@ -210,7 +219,11 @@ async function formCluster(connection: Connection, { warn, encryption }: Joining
 
   const disks = activeHosts(list).map((each) => ({ address: storeAddress(host.cluster, each), zone: each.zone }));
   if (list.encrypted === true && encryption === undefined) {
-    refuse('ENOENT', "etcd has lost the cluster's keys", `Run: ostraka recover ${host.cluster}`);
+    refuse(
+      'ENOENT',
+      "etcd has lost the cluster's keys",
+      `Run "ostraka recover ${host.cluster}" on a host that has kept its system disk, and repeat this command.`,
+    );
   }
   try {
     checkCode(

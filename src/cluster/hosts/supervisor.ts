@@ -22,7 +22,6 @@ import { Task } from '../../base/tasks/task.js';
 import type { Lease } from '../api/key-value.js';
 import { HOST_STATES_PREFIX } from '../api/keys.js';
 import { partitionName, storePool } from '../../pool/config/partition-name.js';
-import type { ClusterSlots } from '../node/partition/create-partition.js';
 import type { HostList, HostState } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
 import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.js';
@@ -50,10 +49,11 @@ import {
   rememberHosts,
   urlOf,
 } from './machine/host.js';
-import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile } from './machine/keys.js';
+import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile, type StoredKey } from './machine/keys.js';
 import {
   HEALTHY_STORE_MS,
   HOST_LEASE_SECONDS,
+  KEY_CHECK_MS,
   LOSS_CHECK_MS,
   MEMBER_CHECK_MS,
   RELEASE_CHECK_MS,
@@ -88,9 +88,6 @@ function lastingLoss({ problems }: StatusReport): string | undefined {
 /** While a loss lasts, its scrub is repeated, because another host may have been down or full. */
 const RESCRUB = { firstMs: 3_600_000, maxMs: 30 * DAY_MS };
 
-/** Opens a key slot with a key that this machine keeps. @throws OperatingError EACCES if it has none */
-type Unlock = (slots: ClusterSlots) => Promise<PoolKeys>;
-
 class Supervisor {
   /** A pool is started once, so that `ostraka stop` keeps its meaning. */
   readonly started = new Set<string>();
@@ -122,7 +119,7 @@ class Supervisor {
     private readonly connection: Connection,
     private list: HostList | undefined,
     private moves: readonly Move[],
-    private readonly unlock: Unlock,
+    private readonly storedKey: StoredKey,
     private readonly log: Log,
   ) {
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
@@ -138,6 +135,7 @@ class Supervisor {
       task('replacing a dead member of etcd', () => releaseDeadMember(connection, log), MEMBER_CHECK_MS),
       task('checking the release of etcd', () => this.#checkRelease(), RELEASE_CHECK_MS),
       task('freeing the shards of removed hosts', () => this.#freeRemoved(), LOSS_CHECK_MS),
+      task('checking the key for the next boot', () => this.#checkStoredKey(), KEY_CHECK_MS),
       task('running the store', () => this.#runStore()),
       task('running the node', () => this.#runNode()),
       task("reclaiming etcd's space", () => reclaimSpace(connection, log), SPACE_CHECK_MS),
@@ -245,7 +243,7 @@ class Supervisor {
     if (last !== undefined && atMs - last.atMs < UNLOCK_RETRY_MS) throw last.error;
     const slots = (await findSlots(this.connection)) ?? refuse('ENOENT', 'etcd has no key slots');
     try {
-      return await this.unlock(slots);
+      return await this.storedKey.unlock(slots);
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       const error = new OperatingError(
@@ -255,6 +253,22 @@ class Supervisor {
       this.#unlockFailure = { error, atMs };
       throw error;
     }
+  }
+
+  /** A command on another host may have removed that key from the cluster. */
+  async #checkStoredKey(): Promise<void> {
+    const { cluster } = this.host;
+    if (this.list?.encrypted !== true || !this.started.has(cluster)) return;
+    // Another task reports that etcd does not answer.
+    const slots = await findSlots(this.connection).catch(ignoreFailure);
+    if (slots === undefined) return;
+    await this.storedKey.verify(slots).catch((thrown: unknown) => {
+      const { code, message } = asOperatingError(thrown);
+      refuse(
+        code,
+        `${message}. Give "ostraka cluster start ${cluster}" a valid --credential, or --key-file with --remember-key-file`,
+      );
+    });
   }
 
   async #runStore(): Promise<void> {
@@ -391,7 +405,7 @@ class Supervisor {
 export async function superviseHost(
   stored: Host,
   log: Log,
-  unlock: Unlock,
+  storedKey: StoredKey,
   ready: () => Promise<void> | undefined,
 ): Promise<void> {
   let stopping = false;
@@ -405,7 +419,7 @@ export async function superviseHost(
   const host = await applyMoves(stored, moves);
   await ensureCertificate(host, systemClock.now().seconds * 1000);
   const connection = await Connection.open(host);
-  const supervisor = new Supervisor(host, connection, await knownHosts(host), moves, unlock, log);
+  const supervisor = new Supervisor(host, connection, await knownHosts(host), moves, storedKey, log);
   const keyServer = await receiveKeys(host, (keys) => (supervisor.keys = keys));
   await writeFile(pidFile(host, 'host'), `${process.pid}\n`);
   if (supervisor.state !== 'removed') {

@@ -5,6 +5,7 @@ import { systemRandom } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { joinObstacle, parseRelease } from '../../../src/cluster/hosts/etcd/releases.js';
 import { evensVotes, nextVoter, spareVoter, wantedMembers } from '../../../src/cluster/hosts/etcd/vote-plan.js';
+import { checkZones } from '../../../src/cluster/hosts/room.js';
 
 /** Each letter is the zone of a host, and a dash stands for none. */
 const hostsIn = (zones: string) =>
@@ -57,4 +58,9 @@ t.test('a machine joins with the same release of etcd, or the next', async (t) =
   t.match(obstacle('3.5.16', '3.4.23'), /older release/);
   t.match(obstacle('3.4.23 3.5.30', '3.6.4'), /first run 3\.5$/);
   t.match(obstacle('3.5.30 3.5.16', '3.6.4'), /first run 3\.5\.26/);
+});
+
+t.test('the last host of a zone that the code needs does not retire', async (t) => {
+  t.throws(() => checkZones({ k: 2, m: 1 }, hostsIn('aab'), 'h3'), /loss of a zone/);
+  t.doesNotThrow(() => checkZones({ k: 2, m: 1 }, hostsIn('aab-'), 'h3'));
 });

@@ -25,6 +25,9 @@ t.test('hosts keep their data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
   const stores = await storeIds();
   const checkUnchanged = async (t: Test): Promise<void> => {
     await cluster.healthy();
+    // A scrub takes a checkpoint, whose connections to the stores are older than the move.
+    await cluster.write('moved', 100);
+    await cluster.run(cluster.first, 'scrub big --watch');
     const { etcd } = await cluster.json<ClusterReport>('cluster status big');
     t.same(
       etcd.map(({ url }) => new URL(url).hostname).sort(),
@@ -71,6 +74,9 @@ t.test('hosts keep their data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
     for (const bucket of BUCKETS) {
       await history.insist(() => history.write(cluster.client(), `${bucket}/deleted`, null));
     }
+    await machines.run('h1', 'cd /mnt && mv a b c/ && mkdir a b');
+    t.match((await cluster.join('h1', '', true)).stderr, /mount\s+them/, 'a join that comes too early leaves no store');
+    await machines.run('h1', 'cd /mnt && rmdir a b && mv c/a c/b .');
     t.match((await cluster.join('h1')).stdout, /taken its disks back/);
     await checkUnchanged(t);
     const isFreed = async (): Promise<boolean> =>

@@ -1,5 +1,5 @@
 /** `ostraka cluster address`: gives hosts new addresses. */
-import { refuse } from '../../../base/errors.js';
+import { asOperatingError, refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import {
   type Host,
@@ -62,6 +62,17 @@ function parseChange(text: string, list: HostList, cluster: string): [HostRecord
   return [record, hostPlace(parseAdvertised(address, 'the address', record.port))];
 }
 
+/** The exit code for a wrong key would say that nothing was changed. */
+function explainLocked(thrown: unknown, cluster: string): never {
+  const { code, message } = asOperatingError(thrown);
+  if (code !== 'EACCES') throw thrown;
+  refuse(
+    'ENOTCONN',
+    `the host has moved, but is locked: ${message}`,
+    `Give its key to "ostraka cluster start ${cluster}".`,
+  );
+}
+
 export const address = command('address', 'give this host, or all hosts, new addresses', {
   takes: { '<NAME>': 'the cluster', '<CHANGE...>': "HOST=ADDRESS, with a host's name and its new --advertise" },
   help: `
@@ -76,7 +87,9 @@ on every host, with all changes. The cluster then serves once most have done so.
   const wanted = new Map(change.map((text) => parseChange(text, list, pool)));
   if (wanted.size < change.length) refuse('EINVAL', 'a host is named twice');
   const others = [...wanted.keys()].filter(({ id }) => id !== before.id);
-  if (wanted.size === 1 && others[0] !== undefined) {
+  const { pendingMoves } = await import('../../../cluster/hosts/moves.js');
+  const isCorrection = (await pendingMoves(before)).some(({ id }) => id === others[0]?.id);
+  if (wanted.size === 1 && others[0] !== undefined && !isCorrection) {
     refuse('EINVAL', `this is host "${before.name}"`, `Run the command on "${others[0].name}".`);
   }
   const waits = others.length === 0;
@@ -90,7 +103,7 @@ on every host, with all changes. The cluster then serves once most have done so.
   const host = await moveHosts(context, before, list, wanted);
   await recordSuccess(context, storePool(pool), 'cluster-address', { change });
   await startHost(context, host);
-  if (waits) await awaitHost(context, host);
+  if (waits) await awaitHost(context, host).catch((thrown: unknown) => explainLocked(thrown, pool));
   output.line(
     `Host "${host.name}" of cluster "${pool}" is ${waits ? 'running' : 'starting'} at ${formatListen(host)}.`,
   );

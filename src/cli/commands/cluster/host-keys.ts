@@ -1,8 +1,10 @@
 /** How the commands of a host unlock an encrypted cluster, and arrange that for the next boot. */
+import { stat } from 'node:fs/promises';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { refuse } from '../../../base/errors.js';
+import { ignoreFailure, refuse } from '../../../base/errors.js';
 import type { Connection } from '../../../cluster/hosts/machine/connection.js';
-import { type Host, writeHost } from '../../../cluster/hosts/machine/host.js';
+import { type Host, readHost, writeHost } from '../../../cluster/hosts/machine/host.js';
+import type { StoredKey } from '../../../cluster/hosts/machine/keys.js';
 import type { ClusterEncryption, ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { unlockSlots } from '../../keys/find-key.js';
@@ -42,7 +44,7 @@ async function rememberedKeyFile({ folders, cluster, keyFile }: Host): Promise<s
 }
 
 /** @throws OperatingError EACCES if there is no key, or it is wrong */
-export async function unlockHost(context: Context, host: Host, { poolId, keySlots }: ClusterSlots): Promise<PoolKeys> {
+async function unlockHost(context: Context, host: Host, { poolId, keySlots }: ClusterSlots): Promise<PoolKeys> {
   const pool = { name: host.cluster, poolId, encryption: { keyFile: await rememberedKeyFile(host) } };
   if (host.credential === undefined || context.keyFile !== undefined) {
     const { keys } = await unlockSlots(context, pool, [keySlots]);
@@ -50,6 +52,35 @@ export async function unlockHost(context: Context, host: Host, { poolId, keySlot
   }
   const { keys } = await unlock(pool, [keySlots], await decryptCredential(host.cluster, host.credential));
   return keys;
+}
+
+async function versionOf(path: string | undefined): Promise<string> {
+  const found = path === undefined ? undefined : await stat(path).catch(ignoreFailure);
+  return JSON.stringify([path, found?.ctimeMs]);
+}
+
+/** Returns how the supervisor uses the key that its host keeps for the boot. */
+export async function storedKeyOf(context: Context, host: Host): Promise<StoredKey> {
+  // systemd has decrypted the credential for this process.
+  const open = (slots: ClusterSlots, keyFile?: string): Promise<PoolKeys> =>
+    unlockHost({ ...context, keyFile }, { ...host, credential: undefined }, slots);
+  const loaded = await versionOf(host.credential);
+  const hasLoaded = host.credential !== undefined && process.env.CREDENTIALS_DIRECTORY !== undefined;
+  let last: { readonly subject: string; readonly outcome: Promise<unknown> } | undefined;
+
+  const verify = async (slots: ClusterSlots): Promise<void> => {
+    const present = await readHost(host.folders, host.cluster);
+    const keyFile = present.credential === undefined ? await rememberedKeyFile(present) : undefined;
+    const version = await versionOf(present.credential ?? keyFile);
+    // This process cannot decrypt a newer credential.
+    const isReadable = keyFile !== undefined || (hasLoaded && version === loaded);
+    if (!isReadable) return;
+    // Trying a passphrase is costly.
+    const subject = JSON.stringify([slots.keySlots, version]);
+    if (last?.subject !== subject) last = { subject, outcome: open(slots, keyFile).then(() => undefined) };
+    await last.outcome;
+  };
+  return { unlock: open, verify };
 }
 
 /** Returns undefined unless etcd has key slots. @throws OperatingError EINVAL for a key that nothing needs */

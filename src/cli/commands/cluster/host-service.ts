@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
-import type { ClusterSlots } from '../../../cluster/node/partition/create-partition.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import type { Connection } from '../../../cluster/hosts/machine/connection.js';
@@ -30,8 +29,8 @@ import {
   bootKeyOf,
   passKeys,
   storeBootKey,
+  storedKeyOf,
   unlockCluster,
-  unlockHost,
 } from './host-keys.js';
 
 const POLL_MS = 100;
@@ -191,7 +190,5 @@ export const clusterHost = command(
   ]);
   const ready = () =>
     serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
-  // systemd has decrypted the credential for this process.
-  const unlock = (slots: ClusterSlots) => unlockHost(context, { ...host, credential: undefined }, slots);
-  await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), unlock, ready);
+  await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), await storedKeyOf(context, host), ready);
 });

@@ -302,7 +302,7 @@ expires, and then controls the cluster.`,
 });
 
 /** A machine that is a host already, or has the disks of one, keeps that identity at its new address. */
-async function prepareHost(session: Session, wanted: WantedHost, invitation: Invitation) {
+async function prepareHost(session: Session, wanted: WantedHost, invitation: Invitation, replaces: string | undefined) {
   const { folders, pool: cluster, title } = session;
   const { checkSameCluster, prepareJoiner, resumeIdentity } = await import('../../../cluster/hosts/preparation.js');
   const earlier = await findHost(folders, cluster);
@@ -313,7 +313,12 @@ async function prepareHost(session: Session, wanted: WantedHost, invitation: Inv
     const isMeant = !wanted.isNamed || wanted.name === earlier.name;
     if (record !== undefined && isMeant) await moveHosts(session, earlier, known, new Map([[record, wanted]]));
   }
-  const { host, store } = await prepareJoiner(folders, wanted, invitation);
+  const { checkPlaceIsFree } = await import('../../../cluster/hosts/set-up.js');
+  const checkNewcomer = async (newcomer: Host): Promise<void> => {
+    const { list } = await withConnection(session, newcomer, (connection) => connection.hosts());
+    checkPlaceIsFree(newcomer, list, replaces);
+  };
+  const { host, store } = await prepareJoiner(folders, wanted, invitation, checkNewcomer);
   if (host.isReturning !== true) return { host, store, isReturning: false };
   const resume = (client: Client): Promise<Host> =>
     withConnection(session, host, (connection) => resumeIdentity(connection, client, wanted));
@@ -335,7 +340,7 @@ export async function joinInvited(
   const bootKey = await bootKeyOf(session, given, wanted.disks);
   const invitation = parseInvitation(await readPassword(session, file, '--invite-file', 'once'), name);
   const { enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
-  const { host, store, isReturning } = await prepareHost(session, wanted, invitation);
+  const { host, store, isReturning } = await prepareHost(session, wanted, invitation, given.replace);
   const warnings = warningsOf(wanted, store);
   const { isService, serves, list } = await withConnection(session, host, async (connection) => {
     const encryption = await unlockCluster(session, connection, {
@@ -394,7 +399,7 @@ export const retire = command('retire', "move a host's data to the other hosts, 
     '<NAME>': 'the cluster',
     '--host <LABEL>': { about: 'the host that goes', repetition: 'refused', required: true },
     '--dead': 'the host will not return, so rebuild its data from the others',
-    '--force': 'begin although the other hosts seem to lack the room',
+    '--force': 'begin although the other hosts seem to lack the room or the zones',
     '--cancel': { about: 'keep a host whose retirement has begun', conflicts: ['dead', 'force'] },
   },
   help: `
@@ -403,8 +408,9 @@ without that host, and can be repeated. At least three hosts must remain, and as
 many as the code has shards. Otherwise join a new host first, or replace a dead
 one with "cluster join --replace".
 
-The command refuses if the other hosts have no room for the data. If they fill
-up while a running host is emptied, it cancels the retirement.`,
+The command refuses if the other hosts have no room for the data, or are in too
+few zones. If they fill up while a running host is emptied, it cancels the
+retirement.`,
   examples: ['big --host h2', 'big --host h2 --cancel'],
 }).action(async ({ context, folders, output, pool }, { host: name, dead = false, force = false, cancel }) => {
   const { cancelRetirement, retireHost } = await import('../../../cluster/hosts/removal.js');

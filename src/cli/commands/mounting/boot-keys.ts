@@ -148,6 +148,11 @@ async function bootKeys({ name, encryption }: PoolDefinition): Promise<BootKey[]
 
 /** Warns of each key that is used at boot and belonged to the removed slot. */
 export async function warnOfBootKeys({ output }: Context, definition: PoolDefinition, removed: KeySlot): Promise<void> {
+  if (definition.cluster !== undefined) {
+    output.warning(
+      'every other node that unlocks itself with the removed key needs a valid one before its next start.',
+    );
+  }
   for (const key of await bootKeys(definition)) {
     const path = key.file ?? key.credential;
     if (path === undefined) continue;

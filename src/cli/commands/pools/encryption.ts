@@ -192,7 +192,10 @@ async function showEncryption({ folders, output }: Context, name: string): Promi
   const superblocks = await readEncryptedDisks(folders, definition);
   const newest = slotListsOf(superblocks).sort(compareSlotLists).at(-1);
   const slots = newest?.slots ?? [];
-  const disks = definition.members.map(({ number, id, directory }) => {
+  // The key slots of a cluster are those in etcd, and its stores are not read.
+  const wasRead = (id: string): boolean => superblocks.some(({ diskId }) => diskId === id);
+  const members = definition.members.filter(({ id }) => definition.cluster === undefined || wasRead(id));
+  const disks = members.map(({ number, id, directory }) => {
     const superblock = superblocks.find(({ diskId }) => diskId === id);
     return { number, path: directory, state: stateOf(superblock, newest) };
   });

@@ -22,6 +22,14 @@ import type { Host } from './host.js';
 
 const slotsSchema = v.object({ poolId: uuid, keySlots: keySlotListSchema });
 
+/** The key that a host keeps for its boot. */
+export interface StoredKey {
+  /** @throws OperatingError EACCES if there is none, or it is wrong */
+  readonly unlock: (slots: ClusterSlots) => Promise<PoolKeys>;
+  /** @throws OperatingError if there is one, and it would not unlock the host */
+  readonly verify: (slots: ClusterSlots) => Promise<void>;
+}
+
 /** What a command asks of the running supervisor. */
 interface KeyCalls {
   unlock(masterKey: Uint8Array): Promise<void>;

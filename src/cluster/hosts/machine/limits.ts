@@ -52,6 +52,8 @@ export const MEMBER_CHECK_MS = 10_000;
 export const RELEASE_CHECK_MS = 300_000;
 /** How often a locked host tries its stored key again, whose file system may be mounted late. */
 export const UNLOCK_RETRY_MS = 15_000;
+/** How often a host looks whether the key slots, or its key for the boot, have changed. */
+export const KEY_CHECK_MS = 30_000;
 /** The hosts that stay need this much room for each byte of data, so that they are not full when one has retired. */
 export const RETIREMENT_MARGIN = 1.05;
 /** A drain that has left shards behind is started again after this time. */

@@ -3,7 +3,7 @@
  * it.
  */
 import { readAuthorities } from '../../../base/crypto/authorities.js';
-import { currentEndpoint, hostOfPrefix, readHostAccess } from '../../../base/net/host-access.js';
+import { readHostAccess } from '../../../base/net/host-access.js';
 import { parseStoreAddress } from './address.js';
 import type { StoreCredentials } from './credentials.js';
 import { TIMEOUT_MS } from './limits.js';
@@ -37,12 +37,10 @@ export async function connectS3(
   const parsed = parseStoreAddress(address);
   const host = parsed.cluster === undefined ? undefined : await readHostAccess(parsed.cluster);
   const ca = parsed.ca === undefined ? host?.ca : await readAuthorities(parsed.ca);
-  const current =
-    parsed.cluster === undefined ? undefined : await currentEndpoint(parsed.cluster, hostOfPrefix(parsed.prefix));
   const { S3ObjectClient } = await import('./s3-client.js');
   return new S3ObjectClient(
     address,
-    { ...parsed, endpoint: current ?? parsed.endpoint },
+    parsed,
     ca,
     () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs(),
     keys ?? host?.keys,

@@ -15,6 +15,7 @@ import { lengthOf } from '../../../base/data/bytes.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { createAgents } from '../../../base/net/agents.js';
+import { followEndpoint, hostOfPrefix } from '../../../base/net/host-access.js';
 import type { ListedPage, ListOptions } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
 import { backupRisks } from './backup-risks.js';
@@ -42,7 +43,7 @@ const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({
 
 export function createSdkClient(
   address: string,
-  { endpoint, region = 'us-east-1', profile, style }: StoreAddress,
+  { endpoint, region = 'us-east-1', profile, style, cluster, prefix }: StoreAddress,
   ca: string | undefined,
   keys: StoreCredentials | undefined,
 ): S3Client {
@@ -52,7 +53,9 @@ export function createSdkClient(
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return new S3Client({
     region,
-    ...(endpoint !== undefined && { endpoint }),
+    ...(endpoint !== undefined && {
+      endpoint: cluster === undefined ? endpoint : followEndpoint(cluster, hostOfPrefix(prefix), endpoint),
+    }),
     ...(credentials !== undefined && { credentials }),
     // An address must mean the same on every machine, whatever its AWS configuration is. The mode "auto" would ask the
     // metadata service.
