@@ -43,6 +43,8 @@ export interface Operations {
         stored_bytes: number | null;
         /** Classes that share disks share this space too. */
         free_bytes: number;
+        /** The free space rests on the nominal size of a store. */
+        free_unknown?: boolean;
       }> | null;
       index?: {
         /** With all disks online and all shards intact. */
@@ -128,7 +130,7 @@ export interface Operations {
         size_bytes: number;
         used_bytes: number;
         free_bytes: number;
-        /** It is a store that tells no size, so its size and its free space are nominal. */
+        /** It is a store that reports no size, so its size and its free space are nominal. */
         size_unknown?: boolean;
         /** Null if the number is unknown, or the file system has no fixed number of inodes. */
         free_inodes: number | null;
@@ -1384,7 +1386,7 @@ export interface Operations {
       /** It is null unless all partitions have answered. */
       space?: {
         used_bytes: number;
-        /** This field and the next are null if a store tells no size. */
+        /** This field and the next are null if a store reports no size. */
         usable_bytes: number | null;
         /** How much more users can store, in the standard class. */
         free_bytes: number | null;
@@ -2657,7 +2659,7 @@ export interface Operations {
     request: {
       /** The default is the time. */
       name?: string;
-      /** In a cluster, a node gives all parts of a snapshot the same one. */
+      /** In a cluster, a node gives all parts of the new snapshot the same one. */
       identity?: string;
     };
     answer: {
@@ -2839,6 +2841,8 @@ export interface Operations {
       path?: ReadonlyArray<string>;
       /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
       escaped?: boolean;
+      /** In a cluster, a node gives all parts of the new snapshot the same one. */
+      identity?: string;
     };
     answer: {
       items: ReadonlyArray<{

@@ -32,5 +32,5 @@ t.test('a key is changed', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 1_50
   await cluster.healthy();
 
   const moving = `cluster address big h3=${await machines.renumber('h3', 13)}`;
-  t.match(await cluster.run('h3', moving, true), { code: 3, stderr: /has moved, but is locked/ });
+  t.match(await cluster.run('h3', moving, true), { code: 1, stderr: /has moved, but is locked/ });
 });

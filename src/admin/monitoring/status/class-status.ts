@@ -30,7 +30,7 @@ type Observed = Pick<Evidence, 'lost' | 'shared' | 'counted' | 'damaged'>;
 export async function reportClasses(
   pool: Pool,
   observed: Observed,
-  disks: readonly DiskReport[],
+  disks: readonly DiskReport[] = [],
 ): Promise<{ status: ClassesStatus; facts: Pick<HealthFacts, 'classes' | 'weakest' | 'shortfalls'> }> {
   const { classes, space, loans, metadataStore } = pool.namespace;
   const { defined } = classes;

@@ -67,7 +67,7 @@ function explainLocked(thrown: unknown, cluster: string): never {
   const { code, message } = asOperatingError(thrown);
   if (code !== 'EACCES') throw thrown;
   refuse(
-    'ENOTCONN',
+    'EINPROGRESS',
     `the host has moved, but is locked: ${message}`,
     `Give its key to "ostraka cluster start ${cluster}".`,
   );
