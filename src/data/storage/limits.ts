@@ -128,8 +128,8 @@ export const DISCARDED_BLOBS_MAX = 1024;
  */
 export const MISSED_FREES_MAX = 2 ** 21;
 /**
- * A clean stop syncs so many of the segments in which a disk has freed records, the latest ones. The journal of the file
- * system commits the earlier holes with them.
+ * A clean stop syncs so many of the segments in which a disk has freed records, the latest ones. The journal of the
+ * file system commits the earlier holes with them.
  */
 export const SYNCED_FREES_MAX = 32;
 /** The number of damaged shards that are remembered so as not to report them again. A repeated report does no harm. */
