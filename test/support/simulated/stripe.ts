@@ -10,21 +10,22 @@ import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../sr
 import { crc32c, encodeShard, reconstructShard } from './reference-codec.js';
 import type { DiskFile } from '../../../src/data/disk/device/disk.js';
 import {
-  FREED_FIELDS,
-  frameSeed,
-  frameTable,
-  SCAN_FIELDS,
-  VARIED_BYTE_VALUES_MIN,
   type Comparison,
   type DigestRequest,
+  frameSeed,
+  frameTable,
+  FREED_FIELDS,
   type Hedging,
   type Remade,
+  SCAN_FIELDS,
+  type ScannedRange,
   type ShardFailure,
   type ShardRecord,
   type StoreWatch,
-  type ScannedRange,
   type StripeGeometry,
   type StripeIo,
+  TooFewShards,
+  VARIED_BYTE_VALUES_MIN,
 } from '../../../src/data/disk/device/stripe.js';
 import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
 
@@ -281,7 +282,7 @@ export class SimulatedStripeIo implements StripeIo {
       // Native code gives up a whole record at its first bad frame, and the layers above must cope with that.
       const bad = failures.filter(({ error }) => error.code !== 'ETIME').length;
       if (bad > 0 && records.length - bad < geometry.k) {
-        throw new OperatingError('EIO', `${bad} of ${records.length} records are damaged`);
+        throw new TooFewShards(geometry, records.length, failures);
       }
       return failures;
     } finally {
@@ -310,7 +311,7 @@ export class SimulatedStripeIo implements StripeIo {
       const bytes = Math.min(frameBytes - from, offset + out.length - position);
       const target = position - offset;
       pieces.push(
-        this.#piece(k, readers, shard, frame, haste).then((content) => {
+        this.#piece(geometry, readers, shard, frame, haste).then((content) => {
           out.set(content.subarray(from, from + bytes), target);
         }),
       );
@@ -433,12 +434,13 @@ export class SimulatedStripeIo implements StripeIo {
 
   /** One frame of a data shard, read or reconstructed from the same frame of any k others. */
   async #piece(
-    k: number,
+    geometry: StripeGeometry,
     readers: ReadonlyMap<number, RecordReader>,
     shard: number,
     frame: number,
     haste: Haste,
   ): Promise<Uint8Array> {
+    const { k } = geometry;
     const own = readers.get(shard);
     const direct = own && (await haste.frame(own, frame));
     if (Buffer.isBuffer(direct)) return direct;
@@ -454,10 +456,7 @@ export class SimulatedStripeIo implements StripeIo {
     }
     const arrived = good.get(shard);
     if (arrived) return arrived;
-    if (good.size < k) {
-      const causes = failuresOf(readers.values()).map((failure) => `shard ${failure.shard}: ${failure.error.message}`);
-      throw new OperatingError('EIO', `${good.size} of ${k} shards can be read (${causes.join('; ')})`);
-    }
+    if (good.size < k) throw new TooFewShards(geometry, readers.size, failuresOf(readers.values()));
     return reconstructShard(k, good, shard);
   }
 }

@@ -8,22 +8,21 @@ import { assert, must } from '../../../base/assert.js';
 import { OperatingError } from '../../../base/errors.js';
 import { BLOB_SHARDS_MAX, FRAME_BYTES, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../../../base/native/native-io.js';
-import { plural } from '../../../base/plural.js';
-import { SUBCODES } from '../../../base/subcodes.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
-import type {
-  Comparison,
-  DigestRequest,
-  Hedging,
-  Remade,
-  ShardFailure,
-  ShardRecord,
-  StoreWatch,
-  ScannedRange,
-  StripeGeometry,
-  StripeIo,
+import {
+  type Comparison,
+  type DigestRequest,
+  type Hedging,
+  type Remade,
+  type ScannedRange,
+  type ShardFailure,
+  type ShardRecord,
+  type StoreWatch,
+  type StripeGeometry,
+  type StripeIo,
+  TooFewShards,
 } from './stripe.js';
 
 /** In an encrypted blob, a full-size kernel request also reads its tags and the rest of the chunks at its ends. */
@@ -158,21 +157,6 @@ function together(first: readonly ShardFailure[], second: readonly ShardFailure[
   return [...bad, ...second.filter(({ shard }) => !bad.some((failure) => failure.shard === shard))];
 }
 
-/** The error of a fetch that found fewer than k good shards among so many `records`. */
-export function tooFew({ k, m }: StripeGeometry, records: number, failures: readonly ShardFailure[]): OperatingError {
-  const isDamaged = failures.length > 0 && failures.every(({ error }) => ['EBADMSG', 'ENODATA'].includes(error.code));
-  const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
-  return new OperatingError(
-    'EIO',
-    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records - failures.length} of ${k + m} can be read; ${reasons.join('; ')}`,
-    {
-      hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
-      cause: failures[0]?.error,
-      subcode: isDamaged ? SUBCODES.dataLost : undefined,
-    },
-  );
-}
-
 /** Codes that passed the known-answer test. */
 const tested = new Set<number>();
 
@@ -270,7 +254,7 @@ export class NativeStripeIo implements StripeIo {
       if (direct) {
         return this.#fetch(geometry, records, offset, out, hedging, false).then((later) => together(failures, later));
       }
-      throw tooFew(geometry, records.length, failures);
+      throw new TooFewShards(geometry, records.length, failures);
     });
   }
 

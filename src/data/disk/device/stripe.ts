@@ -8,9 +8,11 @@
  * header. The CRC of frame f is seeded with `frameSeed(seed, f)`. A shard's digest is the CRC32C (seed 0) of its table,
  * without the padding.
  */
+import type { Buffer } from 'node:buffer';
 import type { DiskFile } from './disk.js';
-import type { OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES } from '../../../base/limits.js';
+import { plural } from '../../../base/plural.js';
 
 /** The erasure code and shard size of one blob. */
 export interface StripeGeometry {
@@ -207,4 +209,20 @@ export function frameSeed(seed: number, frame: number): number {
   let x = (seed + Math.imul(frame + 1, 0x9e3779b1)) >>> 0;
   x = Math.imul(x ^ (x >>> 16), 0x85ebca6b) >>> 0;
   return (x ^ (x >>> 13)) >>> 0;
+}
+
+/** The error of a fetch that found fewer than k good shards among so many `records`. */
+export class TooFewShards extends OperatingError {
+  /** The number of records whose bytes are wrong or gone. The other failures may pass. */
+  readonly damaged: number;
+
+  constructor({ k, m }: StripeGeometry, records: number, failures: readonly ShardFailure[]) {
+    const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
+    super(
+      'EIO',
+      `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records - failures.length} of ${k + m} can be read; ${reasons.join('; ')}`,
+      { hint: 'Bring the missing disks of the pool back ("ostraka status" names them).', cause: failures[0]?.error },
+    );
+    this.damaged = failures.filter(({ error }) => ['EBADMSG', 'ENODATA'].includes(error.code)).length;
+  }
 }

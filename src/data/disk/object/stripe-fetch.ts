@@ -6,8 +6,13 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import { FRAME_BYTES } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import { tooFew } from '../device/native-stripe.js';
-import type { Hedging, ShardFailure, ShardRecord, StripeGeometry } from '../device/stripe.js';
+import {
+  type Hedging,
+  type ShardFailure,
+  type ShardRecord,
+  type StripeGeometry,
+  TooFewShards,
+} from '../device/stripe.js';
 import { recordError, RecordReader, type Pause } from './record-io.js';
 
 /** The part of the range that lies in one frame of a data shard. */
@@ -84,7 +89,7 @@ export class StripeFetch {
       const last = next ?? this.#readers.find((reader) => unread(reader).length > 0);
       if (last !== undefined) this.#start(last, unread(last));
       else if (this.#busy().length > 0) await new Promise<void>((resolve) => (this.#wake = resolve));
-      else throw tooFew(this.#geometry, this.#readers.length, this.#failures());
+      else throw new TooFewShards(this.#geometry, this.#readers.length, this.#failures());
     }
   }
 

@@ -23,36 +23,37 @@ export class FrameFetch {
   }
 
   /**
-   * Fills `out`, and resolves with the records that were unusable in some part. Resolves with undefined if a frame is
-   * lost.
+   * Fills `out`, and resolves with the records that were unusable in some part. Resolves with the error of the first
+   * frame that cannot be read, if there is one.
+   * @param error why the whole range could not be read
    */
-  async run(): Promise<ShardFailure[] | undefined> {
+  async run(error: OperatingError): Promise<ShardFailure[] | OperatingError> {
     const first = this.#frameAt(this.offset);
     const end = this.#frameAt(this.offset + this.out.length - 1) + 1;
-    if (end - first === 1) return undefined;
+    if (end - first === 1) return error;
     // Records that are bad as a whole are the usual cause, and the first frame shows that at once.
-    const isComplete = (await this.#read(first, first + 1)) && (await this.#readHalves(first + 1, end));
-    return isComplete ? [...this.#failures.values()] : undefined;
+    const unreadable = (await this.#read(first, first + 1)) ?? (await this.#readHalves(first + 1, end));
+    return unreadable ?? [...this.#failures.values()];
   }
 
   /** Reads the frames from `first` up to `end`, which are numbered through all data shards. */
-  async #read(first: number, end: number): Promise<boolean> {
+  async #read(first: number, end: number): Promise<OperatingError | undefined> {
     const from = Math.max(this.offset, this.#offsetOf(first));
     const part = this.out.subarray(from - this.offset, this.#offsetOf(end) - this.offset);
     try {
       const failures = await this.stripeIo.fetch(this.geometry, this.records, from, part);
       for (const failure of failures) this.#failures.set(failure.shard, failure);
-      return true;
+      return undefined;
     } catch (thrown) {
       if (!(thrown instanceof OperatingError)) throw thrown;
-      return end - first > 1 && this.#readHalves(first, end);
+      return end - first > 1 ? this.#readHalves(first, end) : thrown;
     }
   }
 
-  async #readHalves(first: number, end: number): Promise<boolean> {
+  async #readHalves(first: number, end: number): Promise<OperatingError | undefined> {
     if (end - first === 1) return this.#read(first, end);
     const middle = Math.floor((first + end) / 2);
-    return (await this.#read(first, middle)) && this.#read(middle, end);
+    return (await this.#read(first, middle)) ?? this.#read(middle, end);
   }
 
   #frameAt(offset: number): number {

@@ -16,7 +16,7 @@ import { FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import { plural } from '../../../base/plural.js';
 import { SUBCODES } from '../../../base/subcodes.js';
-import type { ShardFailure, ShardRecord } from '../../disk/device/stripe.js';
+import { type ShardFailure, type ShardRecord, TooFewShards } from '../../disk/device/stripe.js';
 import type { HeldFile } from '../segments/file-cache.js';
 import { FrameFetch } from './frame-fetch.js';
 import { judgeParity } from './parity-verdict.js';
@@ -50,6 +50,18 @@ function trustedShards(location: Location): number[] {
 function unreadable(thrown: unknown): false {
   if (!(thrown instanceof OperatingError)) throw thrown;
   return false;
+}
+
+function tooFewOnline({ k, m }: Location, online: number): OperatingError {
+  return new OperatingError(
+    'EIO',
+    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${online} of ${k + m} can be found on online disks`,
+    { hint: 'Bring the missing disks back online. "ostraka status" lists them.' },
+  );
+}
+
+function asLoss({ code, message, hint, cause }: OperatingError): OperatingError {
+  return new OperatingError(code, message, { hint, cause, subcode: SUBCODES.dataLost });
 }
 
 export class Reader {
@@ -345,7 +357,7 @@ export class Reader {
       const enough = timed ? location.k : shards.length;
       const { opened, leftOut, deleted } = await this.#open(location, shards, findings, enough);
       try {
-        if (opened.length < location.k) throw this.#tooFew(location, opened.length, deleted);
+        if (opened.length < location.k) throw tooFewOnline(location, opened.length);
         const failures = await stripeIo.fetch(
           geometryOf(location),
           this.#records(location, opened),
@@ -370,34 +382,18 @@ export class Reader {
         const hasty = timed !== undefined && (timed.hedged || leftOut.length > 0 || opened.length < shards.length);
         if (attempt === 0 && (changed || hasty)) continue;
         if (attempt === 1 && changed) continue;
-        if (await this.#fetchByFrames(location, opened, offset, out, findings)) return;
-        if (findings === 'report') await this.#accountLost(location, opened);
-        throw thrown;
+        const byFrames = new FrameFetch(stripeIo, geometryOf(location), this.#records(location, opened), offset, out);
+        const outcome = opened.length < location.k ? thrown : await byFrames.run(thrown);
+        if (outcome instanceof OperatingError) {
+          if (findings === 'report') await this.#accountLost(location, opened);
+          throw this.#isLost(location, opened, deleted, outcome) ? asLoss(outcome) : outcome;
+        }
+        if (findings === 'report') this.#account(location, opened, outcome);
+        return;
       } finally {
         for (const { held } of opened) held.release();
       }
     }
-  }
-
-  /** Tries a range again that too few whole records could supply. Returns false if a frame of it is lost. */
-  async #fetchByFrames(
-    location: Location,
-    opened: readonly Opened[],
-    offset: number,
-    out: Uint8Array,
-    findings: Findings,
-  ): Promise<boolean> {
-    if (opened.length < location.k) return false;
-    const fetch = new FrameFetch(
-      this.#pool.options.stripeIo,
-      geometryOf(location),
-      this.#records(location, opened),
-      offset,
-      out,
-    );
-    const failures = await fetch.run();
-    if (failures !== undefined && findings === 'report') this.#account(location, opened, failures);
-    return failures !== undefined;
   }
 
   /** Disks of the data shards that hold a range: those that a read waits for when nothing is wrong. */
@@ -547,16 +543,14 @@ export class Reader {
     return true;
   }
 
-  /** @param deleted the number of shards whose segment files are gone */
-  #tooFew({ k, m, shards }: Location, there: number, deleted: number): OperatingError {
-    const givenUp = shards.filter(({ disk }) => this.#pool.failed(disk)).length;
-    return new OperatingError(
-      'EIO',
-      `${plural(k, 'good shard is', 'good shards are')} needed, but only ${there} of ${k + m} can be found on online disks`,
-      {
-        hint: 'Bring the missing disks back online. "ostraka status" lists them.',
-        subcode: givenUp + deleted > m ? SUBCODES.dataLost : undefined,
-      },
-    );
+  /**
+   * Whether a read would fail also with all disks online. A shard that was not read may be good.
+   * @param deleted the number of shards whose segment files are gone
+   */
+  #isLost(location: Location, opened: readonly Opened[], deleted: number, error: OperatingError): boolean {
+    const isOpen = (disk: DiskNumber): boolean => opened.some((each) => each.disk === disk);
+    const givenUp = location.shards.filter(({ disk }) => this.#pool.failed(disk) && !isOpen(disk)).length;
+    const damaged = error instanceof TooFewShards ? error.damaged : 0;
+    return givenUp + deleted + damaged > location.m;
   }
 }

@@ -2,8 +2,10 @@
  * Damages records with bit flips, lost and misdirected writes, stale records and torn tails. No wrong byte may be
  * returned, and the damage must be reported and counted on the right disk (I6, I8).
  */
+import { Buffer } from 'node:buffer';
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import type { OperatingError } from '../../../../src/base/errors.js';
 import { FRAME_BYTES } from '../../../../src/base/limits.js';
 import type { Location } from '../../../../src/base/data/location.js';
 import { recordBytesOf } from '../../../../src/data/storage/format/record.js';
@@ -95,6 +97,27 @@ void t.test('m damaged shards read right, m+1 give EIO and name the disks', asyn
       'all three are named',
     );
   }
+});
+
+void t.test('data counts as lost only if no returning disk could supply it', async (t) => {
+  const rig = await simulatedRig(shape);
+  const data = rig.content(4 * 3 * FRAME_BYTES);
+  const location = await rig.put(data);
+  const inFrame = (frame: number): number => RECORD_HEADER_BYTES + frame * FRAME_BYTES;
+  const outcome = () => rig.get(location).then(String, ({ code, subcode }: OperatingError) => [code, subcode]);
+  flip(rig, location, 0, inFrame(1));
+  flip(rig, location, 1, inFrame(1));
+  flip(rig, location, 2, inFrame(2));
+  const { disk } = must(location.shards[5], 'shard');
+  rig.diskSet.takeOut(disk);
+  t.strictSame(await outcome(), ['EIO', undefined]);
+  await rig.diskSet.bringBack(disk);
+  t.ok((await rig.get(location)).equals(data));
+
+  flip(rig, location, 3, inFrame(1));
+  t.strictSame(await outcome(), ['EIO', 'data-lost']);
+  rig.diskSet.takeOut(disk);
+  t.strictSame(await outcome(), ['EIO', 'data-lost']);
 });
 
 void t.test('lost and misdirected writes', async (t) => {
