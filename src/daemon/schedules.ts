@@ -45,7 +45,8 @@ export function createSchedules(
       store: snapshots,
       inherited: front?.shared?.schedule,
       createPart:
-        front && (async (name, identity) => snapshots.create(name, true, 'data', false, await partOf(front, identity))),
+        front &&
+        (async (name, identity) => snapshots.create(name, { scheduled: true, part: await partOf(front, identity) })),
       tasks: tasks.group(dependencies),
       gate,
       bases: () => schedules.backups.neededSnapshots(),

@@ -68,7 +68,7 @@ async function create(
   identity: string | undefined,
 ): Promise<Snapshot> {
   const part = cluster && (await partOf(cluster, identity));
-  const take = (name: string): Promise<Snapshot> => namespace.snapshots.create(name, false, 'data', false, part);
+  const take = (name: string): Promise<Snapshot> => namespace.snapshots.create(name, { part });
   if (given !== undefined) return take(given);
   const name = timeName(clock.now().seconds, (each) => namespace.snapshots.get(each) !== undefined || naming.has(each));
   naming.add(name);

@@ -9,13 +9,14 @@ import { SavedState } from '../../engine/history/snapshots/saved-state.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { ClusterPart } from '../../metadata/index/schema/snapshot-rows.js';
-import { scheduledIdentity, timeName } from '../../pool/jobs/snapshot-schedule.js';
+import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import { type Coverage, fanOut, numbersBelow } from '../api/fan-out.js';
 import type { Host, RestOfCluster } from '../api/host.js';
 import { type AnyRequest, never, type Partitions, type Plan } from '../api/operation.js';
 import type { TaskPage } from '../api/paged-task.js';
 import { SNAPSHOT_GAP_MS } from '../limits.js';
 import { fieldsOf } from '../monitoring/audit/filter.js';
+import { identityOf, partFinder } from './identity.js';
 import type { SnapshotReport } from './reports.js';
 
 export async function partOf(
@@ -59,19 +60,12 @@ function listEverywhere({ count, ask }: Partitions): Promise<Coverage<SnapshotRe
   });
 }
 
-/** The schedule's snapshots of an earlier release get the identity that it gives them now. */
-function identityOf({ cluster, scheduled, created_at: at }: SnapshotReport): string | undefined {
-  return cluster?.identity ?? (scheduled ? scheduledIdentity(at) : undefined);
-}
-
-/** Returns the parts by their partitions. Each partition's schedule names its part by its own time. */
+/** Returns the parts by their partitions. */
 function partsNamed({ covered }: Coverage<SnapshotReport[]>, name: string): Map<number, SnapshotReport> {
-  const hasName = (each: SnapshotReport): boolean => each.name === name;
-  const named = [...covered.values()].flat().find(hasName);
-  const identity = named && identityOf(named);
+  const named = [...covered.values()].flat().find((each) => each.name === name);
   const parts = new Map<number, SnapshotReport>();
   for (const [partition, all] of covered) {
-    const part = all.find(hasName) ?? all.find((each) => identity !== undefined && identityOf(each) === identity);
+    const part = named && partFinder(all)(named);
     if (part !== undefined) parts.set(partition, part);
   }
   return parts;

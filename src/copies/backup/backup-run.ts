@@ -2,6 +2,7 @@
  * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It
  * takes no snapshot before the destination has answered, so an absent destination costs the pool nothing but the base.
  */
+import type { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
@@ -281,10 +282,12 @@ export class BackupRun {
 
     const revision = await cluster?.mapRevision().catch(ignoreFailure);
     const ownership = watchOwnership(this.site);
-    const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
-      if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
-      throw thrown;
-    });
+    const snapshot = await snapshots
+      .create(name, { needsRoom: 'index', needsFull: true })
+      .catch(async (thrown: unknown) => {
+        if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
+        throw thrown;
+      });
     const owned = cluster === undefined ? undefined : ownership();
     await this.#record([...earlier, { name, id: snapshot.id, owned, exclusions: exclusionsOf(this.backup) }]);
     if (cluster !== undefined) {

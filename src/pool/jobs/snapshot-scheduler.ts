@@ -109,7 +109,7 @@ export class SnapshotScheduler {
     if (this.task.stopped || !isDue(schedule, store.all(), seconds)) return;
     const name = timeName(seconds, (each) => store.get(each) !== undefined);
     const { createPart } = this.#options;
-    if (createPart === undefined) await store.create(name, true);
+    if (createPart === undefined) await store.create(name, { scheduled: true });
     else await createPart(name, scheduledIdentity(seconds));
     log('info', 'the schedule took a snapshot', { name });
   }

@@ -185,12 +185,12 @@ for (const address of [STORE, 'ssh://vault/tank/copy']) {
       const { snapshots } = nas.pool.namespace;
       const [base = ''] = nas.snapshots;
       if (losesBase) await snapshots.delete(base);
-      const before = await snapshots.create('before', true);
+      const before = await snapshots.create('before', { scheduled: true });
       await remove(nas, 56);
       await fill(nas, 56);
       t.has(await nas.copy(), { expired_points: 0 });
       await nas.define({ keep }, address);
-      const after = await snapshots.create('after', true);
+      const after = await snapshots.create('after', { scheduled: true });
       t.has(await nas.copy(), { expired_points: 0 });
       t.has(await nas.report(), { mass_change: { files: 70, percent: 80 } });
       const needed = await nas.neededSnapshots();

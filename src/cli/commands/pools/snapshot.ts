@@ -2,6 +2,7 @@
 import { isNotHere } from '../../../admin/api/fan-out.js';
 import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { taskPages } from '../../../admin/paging.js';
+import { partFinder } from '../../../admin/snapshots/identity.js';
 import type {
   DifferenceReport,
   RestoreFailure,
@@ -296,9 +297,9 @@ interface PartitionList {
 
 /** Returns a warning if a partition has no part of a snapshot that was taken in its time. */
 function lackingIn({ pool, partition, snapshots }: PartitionList, lists: readonly PartitionList[]): string[] {
-  const known = new Set(snapshots.flatMap(({ name, cluster }) => [name, cluster?.identity]));
-  const isLacking = ({ name, cluster }: ListedSnapshot): boolean =>
-    cluster !== undefined && partition < cluster.partitions && !known.has(name) && !known.has(cluster.identity);
+  const findPart = partFinder(snapshots);
+  const isLacking = (other: ListedSnapshot): boolean =>
+    partition < (other.cluster?.partitions ?? 0) && findPart(other) === undefined;
   const lacking = lists.flatMap((each) => each.snapshots.filter(isLacking));
   const names = new Set(lacking.map(({ name }) => name));
   return names.size === 0 ? [] : [`pool "${pool}" has no part of these snapshots: ${[...names].join(', ')}`];

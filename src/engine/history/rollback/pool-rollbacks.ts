@@ -87,7 +87,11 @@ export class PoolRollbacks implements Rollbacks {
     try {
       await this.check(snapshot, path);
       await this.parts.snapshots.commitOpenFiles();
-      const present = await this.parts.snapshots.create(options.presentName, false, 'index', true, options.presentPart);
+      const present = await this.parts.snapshots.create(options.presentName, {
+        needsRoom: 'index',
+        needsFull: true,
+        part: options.presentPart,
+      });
       options.onPresent?.(present);
       return await rollBack(new RollbackRun(this.parts, snapshot, present, options), path);
     } finally {

@@ -11,7 +11,7 @@ import type { Task } from '../../../base/tasks/task.js';
 import { isoTime } from '../../../base/values/moment.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { parseReceivedKey } from '../../../metadata/index/schema/mirror-rows.js';
-import { type ClusterPart, encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
+import { encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type * as api from '../../namespace/api/snapshots.js';
 import type { Space } from '../../namespace/content/space.js';
@@ -157,18 +157,8 @@ export class PoolSnapshots implements api.SnapshotStore {
     await scheduler.commitAll(activeInodes.all().filter(({ top }) => top !== undefined));
   }
 
-  /**
-   * While a node of the cluster could not lead a partition with full snapshots, the snapshot has the earlier format,
-   * unless `needsFull`.
-   * @param needsRoom with 'index', a pool that has no room for file data takes the snapshot too
-   */
-  async create(
-    name: string,
-    scheduled = false,
-    needsRoom: 'data' | 'index' = 'data',
-    needsFull = false,
-    part?: Omit<ClusterPart, 'hadSplitBuckets'>,
-  ): Promise<api.Snapshot> {
+  async create(name: string, options: api.SnapshotOptions = {}): Promise<api.Snapshot> {
+    const { scheduled = false, needsRoom = 'data', needsFull = false, part } = options;
     const { activeInodes, scheduler, writeBack, metadataStore, nodesKnow } = this.#options;
     checkName(name);
     const isPart = part !== undefined && (await this.#allowParts());

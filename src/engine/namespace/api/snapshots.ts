@@ -129,18 +129,8 @@ export interface SnapshotStore {
   /** Is called at the commit that creates or deletes a snapshot. That call waits for the promise. */
   onChange: ((snapshot: Snapshot, change: 'created' | 'deleted') => Promise<void>) | undefined;
 
-  /**
-   * @param scheduled true if a schedule takes the snapshot, and may delete it
-   * @param part a partition gives it. While a node could not read it, the snapshot has none.
-   * @throws OperatingError EEXIST, EINVAL (the name), ENOSPC (the pool is full, or has SNAPSHOTS_MAX), EROFS
-   */
-  create(
-    name: string,
-    scheduled?: boolean,
-    needsRoom?: 'data' | 'index',
-    needsFull?: boolean,
-    part?: Omit<ClusterPart, 'hadSplitBuckets'>,
-  ): Promise<Snapshot>;
+  /** @throws OperatingError EEXIST, EINVAL (the name), ENOSPC (the pool is full, or has SNAPSHOTS_MAX), EROFS */
+  create(name: string, options?: SnapshotOptions): Promise<Snapshot>;
   /**
    * Removes a snapshot at once. Its data is released in the background, also after a crash; see `released`. It works on
    * a full pool.
@@ -183,4 +173,15 @@ export interface SnapshotStore {
     to: readonly string[],
     options?: RestoreOptions,
   ): Promise<RestoreProgress>;
+}
+
+export interface SnapshotOptions {
+  /** A schedule takes the snapshot, and may delete it. */
+  readonly scheduled?: boolean;
+  /** With 'index', a pool that has no room for file data takes the snapshot too. */
+  readonly needsRoom?: 'data' | 'index';
+  /** Without it, the snapshot has the earlier format while a node could not lead a partition with full snapshots. */
+  readonly needsFull?: boolean;
+  /** A partition gives it. While a node could not read it, the snapshot has none. */
+  readonly part?: Omit<ClusterPart, 'hadSplitBuckets'> | undefined;
 }

@@ -212,7 +212,7 @@ export class BucketCopies {
     if (firsts.every(({ done }) => done === true)) return;
     const snapshot = `moved-keys-${directory}-${recovery}`;
     if (snapshots.get(snapshot) !== undefined) return;
-    await snapshots.create(snapshot, false, 'index', true).catch((thrown: unknown) => {
+    await snapshots.create(snapshot, { needsRoom: 'index', needsFull: true }).catch((thrown: unknown) => {
       if (!isErrno(thrown, 'EEXIST')) throw thrown;
     });
     this.log('warn', `the index is older than a move, so the snapshot "${snapshot}" keeps the keys that have left`, {
