@@ -4,10 +4,10 @@
  */
 import { fanOut } from '../../../admin/api/fan-out.js';
 import { requestStatus } from '../../../admin/client/pool-status.js';
-import type { Client } from '../../../admin/operations.js';
+import type { AnswerOf, Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { partitionNames, siblingAddress } from '../../../pool/config/partition-name.js';
 import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { storesOverlap } from '../../../data/disk/s3/address.js';
@@ -99,14 +99,13 @@ async function countedStatus({ output }: Context, client: Client): Promise<Statu
     status = await requestStatus(client);
   }
   output.endProgress();
-  return withLossesOfHosts(client, status);
+  return status;
 }
 
 /** A partition learns only by reading that a store has lost shards, so the cluster's figure may be lower. */
-async function withLossesOfHosts(client: Client, status: StatusReport): Promise<StatusReport> {
+function withLossesOfHosts(status: StatusReport, whole: AnswerOf<'status-all'> | undefined): StatusReport {
   const { cluster, disks_may_fail: own = 0, survival } = status;
   if (!cluster) return status;
-  const whole = await client.request({ verb: 'status-all' }).catch(ignoreFailure);
   const disks = whole?.partitions[cluster.partition]?.disks_may_fail ?? own;
   if (disks >= own) return status;
   return { ...status, disks_may_fail: disks, survival: survival && { ...survival, zones_may_fail: null } };
@@ -118,12 +117,23 @@ async function withLossesOfHosts(client: Client, status: StatusReport): Promise<
  */
 export async function printSurvival(context: Context & Pick<Session, 'part'>, client: Client): Promise<void> {
   const { output } = context;
-  const own = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
-  if (own === undefined) return;
+  const counted = output.wantsJson ? undefined : await countedStatus(context, client).catch(ignoreFailure);
+  if (counted === undefined) return;
+  const others = new Map<string, StatusReport | undefined>();
+  for (const { name } of context.part === undefined ? otherPartitions(counted) : []) {
+    const counting = withPool(context, name, 'status', (each) => countedStatus(context, each));
+    others.set(name, await counting.catch(ignoreFailure));
+  }
+
+  const warn = (thrown: unknown): undefined => {
+    const { message } = asOperatingError(thrown);
+    output.warning(`the next figure may be too high, because the state of the hosts is unknown: ${message}`);
+  };
+  const whole = counted.cluster ? await client.request({ verb: 'status-all' }).catch(warn) : undefined;
+  const own = withLossesOfHosts(counted, whole);
   output.line(survivalSentence(own));
-  if (context.part !== undefined) return;
-  for (const { name: pool } of otherPartitions(own)) {
-    const other = await withPool(context, pool, 'status', (each) => countedStatus(context, each)).catch(ignoreFailure);
+  for (const [pool, status] of others) {
+    const other = status && withLossesOfHosts(status, whole);
     // A partition whose figure is unknown is always named.
     const survivesLess = (other?.disks_may_fail ?? -1) < (own.disks_may_fail ?? 0);
     if (survivesLess) output.line(survivalSentence(other ?? { pool }));
