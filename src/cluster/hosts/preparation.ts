@@ -8,29 +8,21 @@ import { readFile, rm } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { requestStatus } from '../../admin/client/pool-status.js';
-import { importPool } from '../../admin/offline/import-pool.js';
-import type { Client } from '../../admin/operations.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { newUuid } from '../../base/data/ids.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { ignoreAbsent } from '../../base/expected-errors.js';
 import { type Folders, hostFiles } from '../../base/user-folders.js';
 import type { Code } from '../../base/values/code.js';
-import { withDirectory } from '../../data/disk/identity/disk-opener.js';
-import { findPools } from '../../data/disk/identity/find-pools.js';
-import { isMarked } from '../../data/disk/identity/unfinished.js';
-import { placeOpener } from '../../data/disk/places.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import { storePool } from '../../pool/config/partition-name.js';
 import { checkPoolName, dataPlaces, findDefinition, nameTaken } from '../../pool/config/pool-definition.js';
 import { formatListen, type Listening } from '../../pool/config/s3-settings.js';
 import { createPool } from '../../pool/offline/create-pool.js';
-import { type HostList, type HostRecord, presentHosts } from '../registry/hosts.js';
+import type { HostList, HostRecord } from '../registry/hosts.js';
 import { type Invitation, requestAdmission } from './machine/admission.js';
 import { ensureAuthority, ensureCertificate, revokeHosts } from './machine/certificates.js';
-import type { Connection } from './machine/connection.js';
-import { checkMayJoin, installedRelease } from './etcd/releases.js';
+import { installedRelease } from './etcd/releases.js';
 import {
   etcdFolder,
   findHost,
@@ -45,10 +37,10 @@ import {
   urlOf,
   writeHost,
 } from './machine/host.js';
-import { bindAddressOf, checkNodesFollowMoves, planMoves, writeMoves } from './moves.js';
-import { configureStore, ownersOfShards } from './machine/pools.js';
+import { bindAddressOf } from './moves.js';
+import { configureStore } from './machine/pools.js';
 import { findProcess } from './machine/processes.js';
-import { checkDead } from './removal.js';
+import { disksOfStore, importStore, refuseWithoutData } from './returning.js';
 
 export interface WantedHost extends Place {
   readonly cluster: string;
@@ -77,7 +69,7 @@ async function resolveHost(folders: Folders, wanted: WantedHost): Promise<Host> 
     if ((await findDefinition(folders, cluster)) !== undefined) throw nameTaken(cluster);
     const store = storePool(cluster);
     const hasStore = (await findDefinition(folders, store)) !== undefined;
-    if (hasStore && plan !== undefined) {
+    if (hasStore && plan !== undefined && plan.recovers !== true) {
       refuse(
         'EEXIST',
         `a pool named "${store}" already exists`,
@@ -168,12 +160,34 @@ async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): P
   return { code: definition.code, disks: places, warnings };
 }
 
-/** Writes the files and creates the store of the first host. */
+/** Returns this machine's settings, and the disks of a store that it has yet to import. */
+async function inspectMachine(
+  folders: Folders,
+  wanted: WantedHost,
+): Promise<{ host: Host; hasStore: boolean; oldDisks: string[] }> {
+  const resolved = await resolveHost(folders, wanted);
+  const hasStore = (await findDefinition(folders, storePool(wanted.cluster))) !== undefined;
+  const oldDisks = hasStore ? [] : await disksOfStore(wanted.cluster, wanted.disks);
+  const host = { ...resolved, isReturning: hasStore ? resolved.isReturning : oldDisks.length > 0 };
+  return { host, hasStore, oldDisks };
+}
+
+/** Writes the files of the first host, and creates its store or imports that of a lost cluster. */
 export async function prepareFounder(folders: Folders, wanted: WantedHost): Promise<{ host: Host; store: Store }> {
-  const host = await resolveHost(folders, wanted);
+  const { host, hasStore, oldDisks } = await inspectMachine(folders, wanted);
+  const recovers = wanted.plan?.recovers === true;
+  if (!recovers && oldDisks.length > 0) {
+    refuse(
+      'EEXIST',
+      `these disks hold data of a cluster named "${host.cluster}"`,
+      'If any host has kept its system disk, run "ostraka cluster join". Otherwise add --recover.',
+    );
+  }
+  if (recovers && !hasStore && oldDisks.length === 0) refuseWithoutData(host.cluster);
   const isNew = (await knownHosts(host)) === undefined && (await findProcess(host, 'host')) === undefined;
   if (isNew && (await findProcess(host, 'etcd')) === undefined) await withPorts(host, () => Promise.resolve());
 
+  if (oldDisks.length > 0) await importStore(host, wanted.disks, oldDisks);
   await ensureFolder(host.files.folder, true);
   await writeHost(host);
   if (isNew) {
@@ -208,11 +222,8 @@ export async function prepareJoiner(
   invitation: Invitation,
   checkNewcomer: (host: Host) => Promise<void>,
 ): Promise<{ host: Host; store: Store }> {
-  const resolved = await resolveHost(folders, wanted);
-  const { files, cluster } = resolved;
-  const hasStore = (await findDefinition(folders, storePool(cluster))) !== undefined;
-  const oldDisks = hasStore ? [] : await disksOfStore(wanted);
-  const host = { ...resolved, isReturning: hasStore ? resolved.isReturning : oldDisks.length > 0 };
+  const { host, hasStore, oldDisks } = await inspectMachine(folders, wanted);
+  const { files } = host;
   if ((await knownHosts(host)) === undefined) {
     const { authorityKey, members } = await withPorts(host, () => requestAdmission(invitation, host));
     await ensureFolder(files.folder, true);
@@ -226,79 +237,9 @@ export async function prepareJoiner(
   } else {
     await writeHost(host);
   }
-  if (oldDisks.length > 0) await importStore(host, wanted, oldDisks);
+  if (oldDisks.length > 0) await importStore(host, wanted.disks, oldDisks);
   else if (!hasStore && (await knownHosts(host)) === undefined) await checkNewcomer(host);
   return { host, store: await ensureStore(host, wanted) };
-}
-
-/** Returns the given disks that belong to the finished store of a host. */
-async function disksOfStore({ cluster, disks }: WantedHost): Promise<string[]> {
-  const { pools } = await findPools(placeOpener(), disks);
-  const stores = pools.filter(({ membership }) => membership.poolName === storePool(cluster));
-  const found = stores.flatMap((store) => [...store.found.values()]);
-  const marked = await Promise.all(found.map((disk) => withDirectory(placeOpener(), disk, isMarked)));
-  return marked.every(Boolean) ? [] : found;
-}
-
-async function importStore(
-  { folders, cluster }: Host,
-  { disks }: WantedHost,
-  oldDisks: readonly string[],
-): Promise<void> {
-  const other = disks.find((disk) => !oldDisks.includes(disk));
-  if (other !== undefined) {
-    refuse(
-      'EINVAL',
-      `${other} is no disk of the store that the other disks hold`,
-      `Mount that disk. If it is new, leave it out, and add it later with "ostraka disk".`,
-    );
-  }
-  await importPool({ folders, name: storePool(cluster), directories: disks });
-}
-
-/** A witness was on the system disk. The pool creates a new one in its place. */
-async function removeLostWitnesses(store: Client): Promise<void> {
-  const { disks } = await requestStatus(store);
-  for (const { role, present, number } of disks) {
-    if (role !== 'witness' || present) continue;
-    await store.request({ verb: 'disk-remove', disk: String(number), force: false });
-  }
-}
-
-/**
- * Gives a machine that has the disks of a host the identity of that host, so that the partitions use its store again.
- * @param store a connection to that store
- */
-export async function resumeIdentity(connection: Connection, store: Client, wanted: WantedHost): Promise<Host> {
-  const { host, kv } = connection;
-  const { list } = await connection.hosts();
-  const owners = await ownersOfShards(store, presentHosts(list));
-  const old = owners.at(-1);
-  if (old === undefined) {
-    const pool = storePool(host.cluster);
-    refuse(
-      'EEXIST',
-      `pool "${pool}" on these disks holds no data of a present host`,
-      `It may belong to another cluster of this name. If it is left from a host that was removed, run "ostraka destroy ${pool}", and repeat the command.`,
-    );
-  }
-  if ((wanted.isNamed && wanted.name !== old.name) || (wanted.zone !== undefined && wanted.zone !== old.zone)) {
-    refuse(
-      'EINVAL',
-      `these are the disks of host "${old.name}", which keeps its name and its zone`,
-      'Leave out --node and --zone.',
-    );
-  }
-  await connection.until(() => checkMayJoin(kv));
-  await connection.until(() => checkDead(connection, old));
-  if (!isSamePlace(old, host)) await checkNodesFollowMoves(kv, old.name);
-  const resumed = { ...host, id: old.id, name: old.name, secret: old.secret, zone: old.zone, isReturning: false };
-  await writeMoves(resumed, await planMoves(resumed, list, new Map([[old, host]])));
-  await removeLostWitnesses(store);
-  await configureStore(resumed);
-  await writeHost(resumed);
-  await ensureCertificate(resumed, nowMs());
-  return resumed;
 }
 
 /** Removes what makes this machine a host, whose services have stopped. The store's pool stays. */

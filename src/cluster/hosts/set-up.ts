@@ -39,6 +39,7 @@ import { askPool, partitionStates } from './machine/pools.js';
 import type { Store } from './preparation.js';
 import { awaitRedundancy, awaitServices, waitingFor } from './readiness.js';
 import { finishRemoval, releaseDead } from './removal.js';
+import { refuseWithoutData } from './returning.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { storeIn, storesIn } from '../registry/host-stores.js';
 
@@ -123,8 +124,16 @@ function hasSameNameOrAddress(host: Host, other: HostRecord): boolean {
   return other.name === host.name || isSamePlace(other, host);
 }
 
+/** @throws OperatingError unless a machine with empty disks may join */
+export async function checkNewcomer(connection: Connection, replaces: string | undefined): Promise<void> {
+  const { host, kv } = connection;
+  const { list } = await connection.hosts();
+  if (list.plan.recovers === true && (await findRegistry(kv)) === undefined) refuseWithoutData(host.cluster);
+  checkPlaceIsFree(host, list, replaces);
+}
+
 /** @throws OperatingError EEXIST if a host that stays has the name or the address of this one */
-export function checkPlaceIsFree(host: Host, list: HostList, replaces: string | undefined): void {
+function checkPlaceIsFree(host: Host, list: HostList, replaces: string | undefined): void {
   const old = replaces === undefined ? undefined : hostNamed(presentHosts(list), replaces, host.cluster);
   const others = presentHosts(list).filter(({ id }) => id !== old?.id && id !== host.id);
   const same = others.find((other) => hasSameNameOrAddress(host, other));
@@ -214,8 +223,8 @@ async function formCluster(connection: Connection, { warn, encryption }: Joining
   const { kv, host } = connection;
   if ((await findRegistry(kv)) !== undefined) return true;
   const { list } = await connection.hosts();
-  const { hosts, code, partitions, lease } = list.plan;
-  if (activeHosts(list).length < hosts) return false;
+  const { hosts, code, partitions, lease, recovers = false } = list.plan;
+  if (recovers || activeHosts(list).length < hosts) return false;
 
   const disks = activeHosts(list).map((each) => ({ address: storeAddress(host.cluster, each), zone: each.zone }));
   if (list.encrypted === true && encryption === undefined) {
@@ -340,6 +349,7 @@ export async function completeJoin(connection: Connection, joining: Joining): Pr
 async function scheduleScrubs(connection: Connection): Promise<void> {
   const { host } = connection;
   const { list } = await connection.hosts();
+  if (list.plan.recovers === true) return;
   for (const status of await partitionStates(connection)) {
     const store = storeIn(status, host);
     if (store === undefined || store.number > list.plan.hosts) continue;

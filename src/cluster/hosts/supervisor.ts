@@ -99,6 +99,7 @@ class Supervisor {
   /** Lets the member of etcd reach the others under their former addresses (README.md). */
   proxy: TunnelProxy | undefined;
   #unlockFailure: { readonly error: OperatingError; readonly atMs: number } | undefined;
+  #isEncrypted = false;
   #cannotVote = false;
   #freedVersion = 0;
   /** The list has this host's present address. */
@@ -258,7 +259,7 @@ class Supervisor {
   /** A command on another host may have removed that key from the cluster. */
   async #checkStoredKey(): Promise<void> {
     const { cluster } = this.host;
-    if (this.list?.encrypted !== true || !this.started.has(cluster)) return;
+    if (!this.#isEncrypted || !this.started.has(cluster)) return;
     // Another task reports that etcd does not answer.
     const slots = await findSlots(this.connection).catch(ignoreFailure);
     if (slots === undefined) return;
@@ -313,7 +314,8 @@ class Supervisor {
         await storeS3Settings(folders, cluster, { ...s3, region: DEFAULT_REGION, signatureV2: false });
       }
     }
-    await startPool(host, cluster, registry.config.encrypted ? () => this.#unlocked() : undefined);
+    this.#isEncrypted = registry.config.encrypted;
+    await startPool(host, cluster, this.#isEncrypted ? () => this.#unlocked() : undefined);
     this.started.add(cluster);
   }
 

@@ -4,9 +4,12 @@ import type { HostRecord } from './hosts.js';
 
 export const STORE_BUCKET = 'shards';
 
+export const isStoreOf = (address: string, hostId: string): boolean =>
+  address.startsWith(`s3://${STORE_BUCKET}/${hostId}/`);
+
 /** A store that was replaced in place shares its address with its successor, which comes later. */
 export const storesIn = ({ disks }: Pick<StatusReport, 'disks'>, { id }: Pick<HostRecord, 'id'>): DiskReport[] =>
-  disks.filter(({ path }) => path.startsWith(`s3://${STORE_BUCKET}/${id}/`));
+  disks.filter(({ path }) => isStoreOf(path, id));
 
 export const storeIn = (status: Pick<StatusReport, 'disks'>, host: Pick<HostRecord, 'id'>): DiskReport | undefined =>
   storesIn(status, host).at(-1);

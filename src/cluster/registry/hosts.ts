@@ -43,6 +43,8 @@ export const planSchema = v.object({
   code: v.string(),
   partitions: integer(1),
   lease: v.optional(integer(1), LEASE_SECONDS.usual),
+  /** The stores hold the partitions already, and `ostraka recover` forms the cluster. The figures are not used. */
+  recovers: v.optional(v.boolean()),
 });
 
 /** Every change raises the version. A removed host stays in the list, because its certificates stay revoked. */
@@ -126,3 +128,6 @@ export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: s
     hosts.findLast((each) => each.name === name) ?? refuse('ENOENT', `cluster "${cluster}" has no host "${name}"`, hint)
   );
 }
+
+export const recoveryStep = (cluster: string): string =>
+  `Once all hosts that have their disks have joined, run: ostraka recover ${cluster}`;

@@ -52,6 +52,9 @@ t.test('hosts keep their data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
     await Promise.all(HOSTS.map((host) => cluster.cutPower(host)));
     const changes: string[] = [];
     for (const [at, host] of HOSTS.entries()) changes.push(`${host}=${await machines.renumber(host, 21 + at)}`);
+    const mistyped = changes.join(' ').replace('.22 ', '.122 ');
+    t.not(mistyped, changes.join(' '));
+    await cluster.run('h1', `cluster address big ${mistyped}`);
     await cluster.run('h1', `cluster address big ${changes.join(' ')}`);
     await machines.cutPower('h1');
     await cluster.run('h2', `cluster address big ${changes.join(' ')}`);

@@ -1,7 +1,7 @@
 /** How the commands of a host unlock an encrypted cluster, and arrange that for the next boot. */
 import { stat } from 'node:fs/promises';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
+import { ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
 import type { Connection } from '../../../cluster/hosts/machine/connection.js';
 import { type Host, readHost, writeHost } from '../../../cluster/hosts/machine/host.js';
 import type { StoredKey } from '../../../cluster/hosts/machine/keys.js';
@@ -78,7 +78,11 @@ export async function storedKeyOf(context: Context, host: Host): Promise<StoredK
     // Trying a passphrase is costly.
     const subject = JSON.stringify([slots.keySlots, version]);
     if (last?.subject !== subject) last = { subject, outcome: open(slots, keyFile).then(() => undefined) };
-    await last.outcome;
+    await last.outcome.catch((thrown: unknown) => {
+      // Only a wrong key stays wrong.
+      if (!isErrno(thrown, 'EACCES')) last = undefined;
+      throw thrown;
+    });
   };
   return { unlock: open, verify };
 }
@@ -94,7 +98,9 @@ export async function unlockCluster(
   if (slots !== undefined) return { slots, clusterKeys: await unlockHost(context, host, slots) };
   const { list } = await connection.patiently(() => connection.hosts());
   if (list.encrypted !== true && (context.keyFile ?? host.credential) !== undefined) {
-    refuse('EINVAL', `a key was given, but cluster "${host.cluster}" is not encrypted`);
+    const hint = list.plan.recovers === true ? 'Before the recovery, only "ostraka recover" takes the key.' : undefined;
+    const state = hint === undefined ? 'is not encrypted' : 'has no keys in etcd';
+    refuse('EINVAL', `a key was given, but cluster "${host.cluster}" ${state}`, hint);
   }
   return undefined;
 }

@@ -112,7 +112,8 @@ export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): 
     const isGiven = hasNewKey || context.keyFile !== undefined;
     const { awaitServices } = await import('../../../cluster/hosts/readiness.js');
     const { isRunning } = await import('../../../cluster/hosts/machine/pools.js');
-    const isLocked = (await knownHosts(host))?.encrypted === true && !(await isRunning(host, host.cluster));
+    const isEncrypted = registry?.config.encrypted ?? (await knownHosts(host))?.encrypted ?? false;
+    const isLocked = isEncrypted && !(await isRunning(host, host.cluster));
     if (isGiven || isLocked) {
       const encryption = await unlockCluster(context, connection, hasNewKey ? { ...host, ...bootKey } : host);
       const keyed = await storeBootKey(host, bootKey);

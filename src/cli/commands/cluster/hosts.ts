@@ -15,7 +15,7 @@ import { shellWord } from '../../../base/printable.js';
 import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
 import type { WantedHost } from '../../../cluster/hosts/preparation.js';
 import type { ClusterEncryption } from '../../../cluster/node/partition/create-partition.js';
-import { activeHosts, presentHosts } from '../../../cluster/registry/hosts.js';
+import { activeHosts, type HostList, presentHosts, recoveryStep } from '../../../cluster/registry/hosts.js';
 import { checkCode, defaultCode } from '../../../pool/config/code.js';
 import { storePool } from '../../../pool/config/partition-name.js';
 import { isPoolName } from '../../../pool/config/pool-definition.js';
@@ -172,6 +172,30 @@ async function firstKeys(
   ]);
 }
 
+/** Does the work of `cluster create --recover`. */
+async function createAgain(session: Session, wanted: WantedHost, plan: HostList['plan']): Promise<void> {
+  const { folders, output, pool: name, title } = session;
+  const { prepareFounder } = await import('../../../cluster/hosts/preparation.js');
+  const { resumeFounder } = await import('../../../cluster/hosts/returning.js');
+  const { foundCluster } = await import('../../../cluster/hosts/set-up.js');
+  const { host: prepared, store } = await prepareFounder(folders, { ...wanted, plan });
+  const resume = (client: Client): Promise<Host> => resumeFounder(prepared, client);
+  const host = prepared.isReturning === true ? await withPool(session, storePool(name), title, resume) : prepared;
+  const isService = await startHost(session, host);
+  await withConnection(session, host, (connection) => foundCluster(connection, plan, store, undefined));
+  await recordSuccess(session, storePool(name), 'cluster-create', { recover: true });
+
+  const next = nextLine(wanted, '');
+  const warnings = warningsOf(wanted, store);
+  output.warnings(warnings);
+  output.line(`Cluster "${name}" has its first host again, "${host.name}".`);
+  output.paragraph(bootNote(name, isService));
+  output.line('On each further host, run this, with its own name for HOST:');
+  output.line(`  ${next}`);
+  output.line(recoveryStep(name));
+  output.result({ name, host: host.name, next, service: isService, warnings });
+}
+
 export const create = command(
   'create',
   'make this machine the first host of a new cluster, with its own etcd and stores',
@@ -200,6 +224,10 @@ export const create = command(
       '--encrypt': 'encrypt everything that the cluster stores',
       '--key-file <FILE>': 'with --encrypt: the file that holds the key or passphrase; - means standard input',
       ...BOOT_KEY_OPTIONS,
+      '--recover': {
+        about: 'all hosts have lost their system disks: begin again with the data on these disks',
+        conflicts: ['code', 'partitions', 'encrypt', 'keyFile', 'credential', 'rememberKeyFile'],
+      },
     },
     help: `
 It makes the certificates, creates the pool NAME-store on the disks, starts
@@ -221,6 +249,7 @@ be installed. If the command is interrupted, repeat it.`,
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
   const wanted = await wantedHost(name, given);
   const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) };
+  if (given.recover) return createAgain(context, wanted, { ...plan, recovers: true });
   if (!given.encrypt && (given.keyFile ?? given.credential) !== undefined) {
     refuse('EINVAL', 'a key needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   }
@@ -304,7 +333,7 @@ expires, and then controls the cluster.`,
 /** A machine that is a host already, or has the disks of one, keeps that identity at its new address. */
 async function prepareHost(session: Session, wanted: WantedHost, invitation: Invitation, replaces: string | undefined) {
   const { folders, pool: cluster, title } = session;
-  const { checkSameCluster, prepareJoiner, resumeIdentity } = await import('../../../cluster/hosts/preparation.js');
+  const { checkSameCluster, prepareJoiner } = await import('../../../cluster/hosts/preparation.js');
   const earlier = await findHost(folders, cluster);
   const known = earlier && (await knownHosts(earlier));
   if (earlier !== undefined) await checkSameCluster(earlier, invitation);
@@ -313,12 +342,11 @@ async function prepareHost(session: Session, wanted: WantedHost, invitation: Inv
     const isMeant = !wanted.isNamed || wanted.name === earlier.name;
     if (record !== undefined && isMeant) await moveHosts(session, earlier, known, new Map([[record, wanted]]));
   }
-  const { checkPlaceIsFree } = await import('../../../cluster/hosts/set-up.js');
-  const checkNewcomer = async (newcomer: Host): Promise<void> => {
-    const { list } = await withConnection(session, newcomer, (connection) => connection.hosts());
-    checkPlaceIsFree(newcomer, list, replaces);
-  };
-  const { host, store } = await prepareJoiner(folders, wanted, invitation, checkNewcomer);
+  const { checkNewcomer } = await import('../../../cluster/hosts/set-up.js');
+  const { resumeIdentity } = await import('../../../cluster/hosts/returning.js');
+  const check = (newcomer: Host): Promise<void> =>
+    withConnection(session, newcomer, (connection) => checkNewcomer(connection, replaces));
+  const { host, store } = await prepareJoiner(folders, wanted, invitation, check);
   if (host.isReturning !== true) return { host, store, isReturning: false };
   const resume = (client: Client): Promise<Host> =>
     withConnection(session, host, (connection) => resumeIdentity(connection, client, wanted));
@@ -376,11 +404,9 @@ export async function joinInvited(
   if (replaced !== undefined) {
     output.line(`It has replaced "${given.replace}", which is shut out.${serves ? ' Redundancy is back.' : ''}`);
   }
-  output.line(
-    serves
-      ? `The cluster has ${hosts} hosts, and this one serves S3 at ${endpoint}`
-      : `The cluster waits for ${plural(Math.max(1, list.plan.hosts - hosts), 'more host')}.`,
-  );
+  if (serves) output.line(`The cluster has ${hosts} hosts, and this one serves S3 at ${endpoint}`);
+  else if (list.plan.recovers === true) output.line(recoveryStep(name));
+  else output.line(`The cluster waits for ${plural(Math.max(1, list.plan.hosts - hosts), 'more host')}.`);
   output.paragraph(bootNote(name, isService));
   output.result({
     name,

@@ -10,7 +10,7 @@ import type {
   PartitionReport,
 } from '../../../admin/monitoring/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
-import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
+import { activeHosts, findHosts, hostReports, recoveryStep } from '../../../cluster/registry/hosts.js';
 import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { findHost, knownHosts, refuseRemoved } from '../../../cluster/hosts/machine/host.js';
 import type { PoolHealth, StatusReport } from '../../../admin/monitoring/api/status-report.js';
@@ -100,6 +100,9 @@ function readReport(output: Output, target: FoundCluster): Promise<ClusterReport
       const found = isErrno(error, 'ENOENT') ? await findHosts(kv) : undefined;
       if (found !== undefined) {
         printHosts(output, hostReports(found));
+        if (found.list.plan.recovers === true) {
+          refuse('ENOENT', `cluster "${target.name}" awaits its recovery`, recoveryStep(target.name));
+        }
         const joined = `${activeHosts(found.list).length} of its ${found.list.plan.hosts} hosts have joined`;
         refuse(
           'ENOENT',

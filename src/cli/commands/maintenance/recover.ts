@@ -10,6 +10,8 @@ import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { createTemporary } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
+import { findHost, knownHosts, storeAddress } from '../../../cluster/hosts/machine/host.js';
+import { presentHosts } from '../../../cluster/registry/hosts.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import { findDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { Progress } from '../../../engine/durability/jobs/progress.js';
@@ -99,9 +101,10 @@ For a cluster:
     refuse('EINVAL', '--etcd and --disk cannot be combined with --discard-unknown or --from-index-backup');
   }
   if (discardUnknown) return inEachPartition(context, (own) => discard(own, yes));
-  if (hasOptions || definition?.cluster !== undefined) {
+  const ofHosts = definition === undefined ? await storesOfHosts(folders, pool) : [];
+  if (hasOptions || ofHosts.length > 0 || definition?.cluster !== undefined) {
     if (fromIndexBackup === undefined) {
-      return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? [], yes);
+      return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? ofHosts, yes);
     }
     throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
       hint: 'To return a partition to an index backup or export, use "ostraka index import".',
@@ -358,6 +361,13 @@ async function printLosses(
   const list = await createTemporary(listPath, 0o600);
   await list.writeFile(report.lostFiles.map((path) => `/${path}\n`).join(''), 'latin1').finally(() => list.close());
   output.line(`All of them are listed in ${listPath}`);
+}
+
+/** A host that has no node yet knows the stores only from the list of hosts. */
+async function storesOfHosts(folders: Folders, cluster: string): Promise<string[]> {
+  const host = await findHost(folders, cluster);
+  const list = host && (await knownHosts(host));
+  return list === undefined ? [] : presentHosts(list).map((each) => storeAddress(cluster, each));
 }
 
 /** Two clusters on the same stores would free each other's data. */

@@ -102,8 +102,11 @@ export async function configureStore(host: Host): Promise<void> {
 }
 
 /** Returns those of the hosts whose shards a store has. */
-export async function ownersOfShards(client: Client, hosts: readonly HostRecord[]): Promise<HostRecord[]> {
-  const owners: HostRecord[] = [];
+export async function ownersOfShards<H extends Pick<HostRecord, 'id'>>(
+  client: Client,
+  hosts: readonly H[],
+): Promise<H[]> {
+  const owners: H[] = [];
   for (const each of hosts) {
     const found = await client
       .request({ verb: 'lock-show', path: `/${STORE_BUCKET}/${each.id}` })
@@ -132,16 +135,11 @@ export async function freeRemovedShards(host: Host, list: HostList, isStopped: (
 /** Gives the store its bucket, and a key for each host that has not been removed. */
 export async function admitToStore(client: Client, list: HostList): Promise<void> {
   const known = new Set<string>();
-  let after: string | null = '';
-  while (after !== null) {
-    const page = await listKeys(client, after);
-    for (const { access_key: id, state } of page.items) {
-      // A store with one disk loses its secrets with the system disk. The list has them too.
-      const isLost = state === 'secret-lost' && list.hosts.some((each) => each.id === id);
-      if (isLost) await client.request({ verb: 'key-delete', id });
-      else known.add(id);
-    }
-    after = page.next;
+  for (const { access_key: id, state } of await keysOfHosts(client)) {
+    // A store with one disk loses its secrets with the system disk. The list has them too.
+    const isLost = state === 'secret-lost' && list.hosts.some((each) => each.id === id);
+    if (isLost) await client.request({ verb: 'key-delete', id });
+    else known.add(id);
   }
 
   for (const { id, state } of list.hosts) {
@@ -159,7 +157,17 @@ export async function admitToStore(client: Client, list: HostList): Promise<void
   });
 }
 
-const listKeys = (client: Client, after: string) => client.request({ verb: 'key-list', after });
+/** Returns the store's access keys for hosts. Each has the id of its host. */
+export async function keysOfHosts(client: Client): Promise<AnswerOf<'key-list'>['items']> {
+  const pages: AnswerOf<'key-list'>[] = [];
+  let after: string | null = '';
+  while (after !== null) {
+    const page: AnswerOf<'key-list'> = await client.request({ verb: 'key-list', after });
+    pages.push(page);
+    after = page.next;
+  }
+  return pages.flatMap(({ items }) => items.filter(({ user }) => user === STORE_USER));
+}
 
 export function partitionStates({ host }: Connection): Promise<StatusReport[]> {
   return askPartitions(host, { verb: 'status' });
