@@ -78,6 +78,8 @@ export async function runHistory(t: Teardown, seed: number, only: RegExp, log: (
     }
     await world.stopClient();
     assert.deepEqual(await cluster.losses(), []);
+    // The dice may have chosen no run, and a backup without a point fails its check.
+    await world.run('backup run big far');
     for (const words of ['scrub big --watch', 'check big --data', 'backup check big far']) await world.run(words);
   } catch (error) {
     const kept = await mkdtemp(join(tmpdir(), 'ostraka-finding-'));
