@@ -112,7 +112,8 @@ function redundancy({ status, now, fleeting, cluster }: Evidence): Verdict {
 }
 
 function rebuild({
-  status: { pool, code, classes, cluster },
+  status: { pool, code, classes },
+  cluster,
   rebuildAfterSeconds,
   rebuildObstacles,
 }: Evidence): Verdict | undefined {

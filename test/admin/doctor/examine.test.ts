@@ -74,6 +74,8 @@ t.test('the rebuild of a dead disk', async (t) => {
     t.equal(open({}, change), 'rebuild');
   }
   t.equal(open({ code: '1+0', disks_may_fail: 0 }, { rebuildObstacles }), 'redundancy');
+  const ofCluster = findings({}, { rebuildObstacles, cluster: { name: 'big', problems: [] } });
+  t.match(ofCluster.find(({ id }) => id === 'rebuild')?.message, /add a host/);
 });
 
 t.test('disks', async (t) => {
