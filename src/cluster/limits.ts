@@ -53,3 +53,7 @@ export const ETCD_MEMBERS_REREAD_MS = 1000;
 export const ETCD_DEFRAGMENT_MS = 300_000;
 /** A leader reads the states of the hosts and of etcd's members this often, for its alerts. */
 export const MACHINES_REREAD_MS = 15_000;
+
+/** A node looks this often whether the whole cluster is down, and alerts once that has lasted so long. */
+export const OUTAGE_CHECK_MS = 10_000;
+export const OUTAGE_ALERT_MS = 60_000;

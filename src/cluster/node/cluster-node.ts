@@ -3,8 +3,13 @@
  * S3 requests, and answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the
  * design.
  */
+import { setMaxListeners } from 'node:events';
 import { rm } from 'node:fs/promises';
 import { withoutReach } from '../../admin/api/reach.js';
+import { RECEIVERS_MAX } from '../../admin/monitoring/alerts/limits.js';
+import { send } from '../../admin/monitoring/alerts/send.js';
+import { OUTAGE_CHECK_MS } from '../limits.js';
+import { OutageAlert } from './outage-alert.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
 import type { Origin, Service, StopProgress } from '../../admin/api/host.js';
@@ -57,6 +62,7 @@ import { partitionOf } from './partition/front.js';
 import { takeLocalLock } from './partition/local-lock.js';
 import { partitionKeys } from './partition/partition-keys.js';
 import { saveReplica } from './partition/save-replica.js';
+import { sharedReceivers } from './partition/shared-settings.js';
 import { Presence } from './presence.js';
 import { Replica } from './replica.js';
 import { RouterService } from './router-service.js';
@@ -248,7 +254,31 @@ export class ClusterNode {
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
       repeatEvery(systemClock, DEFINITIONS_MS, () => this.#updateDefinitions()),
     );
+    this.#watchForOutage(view);
     log('info', `node ${self} of cluster ${cluster.name} is running`);
+  }
+
+  #watchForOutage(view: WatchedCluster): void {
+    const { cluster, definition, keys, log } = this.#options;
+    const stopping = new AbortController();
+    setMaxListeners(RECEIVERS_MAX, stopping.signal);
+    const alert = new OutageAlert({
+      node: cluster.node.name,
+      view,
+      clock: systemClock,
+      receivers: () => sharedReceivers(view.registry, keys),
+      send: (receiver, event) => send(receiver, definition, event, stopping.signal),
+    });
+    const step = (): Promise<void> => alert.check();
+    const task = new Task(
+      { name: 'outage', what: 'reporting an outage', effect: 'writes', everyMs: OUTAGE_CHECK_MS, step },
+      { clock: systemClock, log },
+    );
+    task.start();
+    this.#closers.push(() => {
+      stopping.abort();
+      return task.stop();
+    });
   }
 
   async #reachEtcd(kv: KeyValueStore): Promise<WatchedCluster> {
