@@ -1,8 +1,10 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
+import { refuse } from '../../base/errors.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
-import { partitionsOf, readRegistry } from '../registry/registry.js';
+import { partitionsOf, readRegistry, type Registry } from '../registry/registry.js';
 import { holderReports } from '../registry/report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { rollbackError } from '../registry/rollback.js';
 import type { Connection, Waiting } from './machine/connection.js';
 import { memberOf, nextChange } from './etcd/member.js';
 import { wantedMembers } from './etcd/vote-plan.js';
@@ -12,6 +14,13 @@ interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */
   readonly ignoresEtcd?: boolean;
   readonly withNodes?: boolean;
+}
+
+/** Waiting is of no use in a halted cluster. */
+export function refuseHalted(rollback: Registry['rollback']): void {
+  if (rollback === undefined) return;
+  const { message, hint } = rollbackError(rollback);
+  refuse('EPERM', message, hint);
 }
 
 /** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */
@@ -47,7 +56,8 @@ export function awaitServices(
       return { state: `etcd's members are being spread over the zones${problems}` };
     }
     if (!withNodes) return;
-    const { alive, leaders, config } = await readRegistry(kv);
+    const { alive, leaders, config, rollback } = await readRegistry(kv);
+    refuseHalted(rollback);
     const hasNode = active.some(({ id }) => id === host.id);
     if (hasNode && typeof alive.get(host.name)?.endpoint !== 'string') {
       return { state: `the node is not running${problems}` };

@@ -14,7 +14,7 @@ import { HOSTS_KEY } from '../api/keys.js';
 import type { ClusterEncryption, ClusterSlots } from '../node/partition/create-partition.js';
 import { activeHosts, type HostList, hostNamed, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
-import { findRegistry } from '../registry/registry.js';
+import { findRegistry, readRegistry } from '../registry/registry.js';
 import { putScope } from '../registry/scope.js';
 import { NO_SUPERBLOCK } from '../../data/disk/identity/superblock-file.js';
 import { createCluster } from '../node/membership.js';
@@ -37,7 +37,7 @@ import { putFirstSlots } from './machine/keys.js';
 import { PORT_MS, SCRUB_DAYS } from './machine/limits.js';
 import { askPool, partitionStates } from './machine/pools.js';
 import type { Store } from './preparation.js';
-import { awaitRedundancy, awaitServices, waitingFor } from './readiness.js';
+import { awaitRedundancy, awaitServices, refuseHalted, waitingFor } from './readiness.js';
 import { finishRemoval, releaseDead } from './removal.js';
 import { refuseWithoutData } from './returning.js';
 import { SUBCODES } from '../../base/subcodes.js';
@@ -272,6 +272,8 @@ async function addStore(
 ): Promise<Waiting | void> {
   const { host } = connection;
   const { cluster } = host;
+  const { rollback } = await readRegistry(connection.kv);
+  refuseHalted(rollback);
   const states = await partitionStates(connection);
   const status = states.find((each) => storeIn(each, host)?.present !== true);
   if (status === undefined) return;

@@ -1,13 +1,14 @@
 /** An encrypted cluster comes back from its data disks, after every host has lost its system disk. */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { randomBytes } from 'node:crypto';
-import { writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
-import { HostCluster } from '../../support/cluster/rig/host-cluster.js';
+import { HostCluster, WAIT_MS } from '../../support/cluster/rig/host-cluster.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
+import { until } from '../../support/pool.js';
 
 const HOSTS = ['h1', 'h2', 'h3'];
 
@@ -43,6 +44,17 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
       partitions.every((each) => each.disks_may_fail === 1),
     );
 
+  await t.test('a recovery beside the living cluster is refused, and the host can return', async (t) => {
+    await cluster.write('early', MiB);
+    await cluster.run('h1', 'scrub big --watch');
+    await machines.reinstall('h2');
+    await create('--recover --disk /mnt/a');
+    t.match((await cluster.run('h2', `recover big --yes ${key}`, true)).stderr, /still has running stores/);
+    await cluster.run('h2', 'cluster leave big --force');
+    await cluster.join('h2', key);
+    await cluster.healthy();
+  });
+
   await t.test('a host has a new address, and another comes late', async (t) => {
     await writeAndReinstall('first');
     await machines.renumber('h2', 22);
@@ -59,6 +71,7 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     await machines.run('h3', 'find /mnt/a -mindepth 1 -delete');
     await create('--recover --disk /mnt/a');
     t.match((await cluster.run('h2', 'cluster status big', true)).stderr, /awaits its recovery/);
+    t.match((await cluster.run('h2', `recover big --yes ${key}`, true)).stderr, /2 of the 3 stores are missing/);
     t.match((await cluster.join('h3', '', true)).stderr, /hold no data/);
     await recoverWithTwo();
     await cluster.join('h3', key);
@@ -66,5 +79,14 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     await redundant();
     await cluster.cutPower('h2');
     t.same(await cluster.losses(), []);
+  });
+
+  await t.test('the last host reports that the cluster is down', async (t) => {
+    const script = join(machines.root, 'receiver');
+    await writeFile(script, '#!/bin/sh\necho "$OSTRAKA_EVENT_KIND" >> "$0.out"\n', { mode: 0o755 });
+    await cluster.run('h1', `alert add big --command ${script}`);
+    await cluster.cutPower('h3');
+    const hasAlerted = async (): Promise<boolean> => (await readFile(`${script}.out`, 'utf8')).includes('cluster-down');
+    await t.resolves(until('the alert has arrived', hasAlerted, WAIT_MS));
   });
 });

@@ -403,10 +403,12 @@ async function forget(
   await forgetHost(host);
 
   if (!isRemoved) {
-    output.warning('the other hosts may still count on this one. Unless it was retired, replace it as a dead host.');
+    output.warning(
+      'the cluster may still need the data on these disks. Unless this host was retired, join it again with them, or keep them until it is replaced.',
+    );
   }
   output.line(
-    `This machine has forgotten cluster "${cluster}". To empty its disks, run: ostraka destroy ${storePool(cluster)}`,
+    `This machine has forgotten cluster "${cluster}". Once its data is not needed, run: ostraka destroy ${storePool(cluster)}`,
   );
   output.result({ name: cluster, node: name });
 }

@@ -54,6 +54,7 @@ export const recover = command(
         clusterName: 'whole',
       },
       '--yes': 'make the change; without this option, only show the plan',
+      '--force': 'after "cluster create --recover": go on although the missing hosts could still run the cluster',
       '--disk <ADDRESS...>': 'for a cluster that this machine has not joined: stores, as given to "cluster init"',
       ...etcdOptions('for a cluster: the empty etcd, if it has other URLs than the lost one'),
     },
@@ -81,7 +82,8 @@ For a cluster:
   If etcd is lost for good, stop all nodes, start an empty etcd, and run recover
   on one node. It restores each partition from the newest checkpoint in the
   stores, or from this node's replica if that is newer. Then join every node
-  again. On a machine that has not joined, give --etcd and --disk.
+  again. On a machine that has not joined, give --etcd and --disk. If all hosts
+  have lost their system disks, begin with "ostraka cluster create --recover".
 
   If etcd was restored from a snapshot, the cluster halts. Wait until "ostraka
   cluster status" shows every node as halted, stop them all, and run recover on
@@ -90,7 +92,7 @@ For a cluster:
   ostraka recover big --etcd h4,h5,h6 --yes`,
   },
 ).action(async ({ context, folders, pool }, given) => {
-  const { discardUnknown, yes = false } = given;
+  const { discardUnknown, yes = false, force = false } = given;
   const fromIndexBackup = given.fromIndexBackup ?? given.fromSnapshot;
   const definition = await findDefinition(folders, pool);
   const hasOptions = Object.keys(given).some((key) => key === 'disk' || key.startsWith('etcd'));
@@ -104,11 +106,21 @@ For a cluster:
   const ofHosts = definition === undefined ? await storesOfHosts(folders, pool) : [];
   if (hasOptions || ofHosts.length > 0 || definition?.cluster !== undefined) {
     if (fromIndexBackup === undefined) {
-      return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? ofHosts, yes);
+      return recoverWithoutEtcd(context, await findCluster(folders, pool, given), given.disk ?? ofHosts, {
+        yes,
+        force,
+      });
     }
     throw new OperatingError('EINVAL', 'a cluster is recovered from its checkpoints, without --from-index-backup', {
       hint: 'To return a partition to an index backup or export, use "ostraka index import".',
     });
+  }
+  if (definition === undefined) {
+    refuse(
+      'ENOENT',
+      `no pool "${pool}" is defined on this machine`,
+      'For a pool, run "ostraka import --disk DIR…" first. For a cluster, see "ostraka recover --help".',
+    );
   }
   if (fromIndexBackup === undefined) return recoverFrom(context, { kind: 'survivor' }, yes);
   if (fromIndexBackup === 'latest') return recoverFrom(context, { kind: 'latest' }, yes);
@@ -387,7 +399,7 @@ async function recoverWithoutEtcd(
   context: Context,
   target: FoundCluster,
   disk: readonly string[],
-  yes: boolean,
+  { yes, force }: { readonly yes: boolean; readonly force: boolean },
 ): Promise<void> {
   const { folders, output } = context;
   const { name } = target;
@@ -398,6 +410,7 @@ async function recoverWithoutEtcd(
   const { takeLocalLock } = await import('../../../cluster/node/partition/local-lock.js');
   const { planClusterRecovery, recoverCluster } = await import('../../../cluster/node/partition/recover-cluster.js');
   const { unlockSlots } = await import('../../keys/find-key.js');
+  const { checkClusterIsLost } = await import('../../../cluster/hosts/lost-cluster.js');
   const disks = parseStoreDisks(disk, []).map(({ address }) => address);
   await withEtcd(target, async (kv) => {
     await refuseRunning(target);
@@ -413,6 +426,7 @@ async function recoverWithoutEtcd(
         name,
         kv,
         disks,
+        checkStores: force ? undefined : (found) => checkClusterIsLost(kv, found),
         log: () => undefined,
         progress: stepPrinter(output),
         unlock: async (definition, lists) => {
@@ -466,7 +480,7 @@ function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void
     output.line(`Partition ${partition}: ${describeSource(plan)}.`);
     if (forked) {
       output.warning(
-        `partition ${partition} was led again before the rollback was noticed, and has two histories. ` +
+        `partition ${partition} has two histories, because it was led again after a rollback or a recovery. ` +
           'The longer one is restored. ' +
           'To list the checkpoints of both afterwards, run: ' +
           `ostraka index import ${plan.recovery.found.definition.name} checkpoint:`,
@@ -475,7 +489,7 @@ function printClusterPlan(output: Output, plans: readonly PartitionPlan[]): void
     if (missed !== undefined) {
       const advice = rolledBack
         ? 'Start it, and wait until "ostraka cluster status" shows it as halted.'
-        : 'Recover on that node.';
+        : 'If there is one, recover on that node.';
       output.warning(
         `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. ` +
           `A node that holds its replica may have that. ${advice}`,
@@ -536,21 +550,18 @@ async function printClusterReport(
     output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
   }
   output.line(output.colours.green(`Cluster "${name}" is restored.`));
+  output.warning(
+    `public access is blocked, because it may have been before. To allow it, run: ostraka s3 set ${name} --no-block-public-access`,
+  );
   if (isRollback(plans)) {
     output.line(
       `Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`,
     );
-    output.warning(
-      'the nodes, the alert receivers and the S3 settings, ' +
-        'such as the block on public access, are those of the snapshot. Check them.',
-    );
+    output.warning('the nodes, the alert receivers and the other S3 settings are those of the snapshot. Check them.');
     return;
   }
   output.line(`Run "ostraka cluster join ${name}" again on every node. A host that runs does so by itself.`);
-  output.warning(
-    'the S3 settings, such as the region and the block on public access, have their defaults. ' +
-      'Set them with "ostraka s3 enable".',
-  );
+  output.warning('the other S3 settings, such as the region, have their defaults. Set them with "ostraka s3 enable".');
   output.warning(
     'the cluster has no alert receivers. Repeat "ostraka alert add --all" and "ostraka snapshot schedule --all".',
   );

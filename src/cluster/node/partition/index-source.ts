@@ -63,6 +63,20 @@ function rankingFor(log: RolledBackLog | undefined): Ranking {
   return (a, b) => length(a) - length(b) || compareAdvance(a, b);
 }
 
+/**
+ * Returns the end of a history that went on after the last recovery, which therefore ran beside the living cluster. The
+ * epoch of such a recovery does not show that its state is the newer one.
+ */
+function outlivedRecovery(runs: readonly Run[]): LogPoint | undefined {
+  const lastEpoch = Math.max(...runs.map(({ point }) => point.epoch));
+  // A recovery skips EPOCHS_AWAY epochs, and the earlier history may have used some of them since.
+  const isRecovered = ({ point }: Run): boolean => point.epoch > lastEpoch - EPOCHS_AWAY / 2;
+  const recoveredAt = Math.min(...runs.filter(isRecovered).map(({ seconds }) => seconds));
+  const later = runs.filter((run) => !isRecovered(run) && run.seconds > recoveredAt);
+  const ends = later.map(({ point }) => logPoint(point));
+  return ends.sort(compareAdvance).at(-1);
+}
+
 /** The recovery has dealt with what this node has seen. */
 const NOTHING_SEEN: SeenPoint = { point: undefined, raise: () => undefined, saved: () => Promise.resolve() };
 
@@ -81,7 +95,12 @@ export async function reachedPoint({
  * Finds the newest intact index.
  * @throws OperatingError EIO if there is none, although the partition has or may have a checkpoint
  */
-export async function chooseSource(options: PartitionRecovery, log: RolledBackLog | undefined): Promise<IndexSource> {
+export async function chooseSource(
+  options: PartitionRecovery,
+  inEtcd: RolledBackLog | undefined,
+): Promise<IndexSource> {
+  const outlived = outlivedRecovery(options.found.runs);
+  const log = outlived === undefined ? inEtcd : { head: inEtcd?.head ?? outlived, forked: true };
   const source = await newestSource(options, log);
   const rank = rankingFor(log);
   const known = await reachedPoint(options);

@@ -35,6 +35,7 @@ import { takeLocalLock } from './local-lock.js';
 import { partitionKeys } from './partition-keys.js';
 import { recoverPartition, type RecoveredPartition } from './recover-partition.js';
 import { saveReplica } from './save-replica.js';
+import { blockPublicAccessAgain } from './shared-settings.js';
 import { surveyPartition, type SurveyedPartition } from './survey-stores.js';
 
 /** A restored etcd revives the leases in its snapshot, and expires them this much later than their time to live. */
@@ -52,6 +53,8 @@ export interface ClusterRecoveryOptions extends Pick<RecoveryOptions, 'progress'
   readonly disks: readonly string[];
   /** Returns the keys of partition 0. It is called only for an encrypted cluster. */
   readonly unlock: (definition: PoolDefinition, lists: readonly KeySlotList[]) => Promise<PoolKeys | undefined>;
+  /** May refuse the stores of partition 0, if etcd has lost the cluster. */
+  readonly checkStores?: ((found: SurveyedPartition) => Promise<void>) | undefined;
   readonly log: Log;
   /** The default connects to S3. */
   readonly connect?: ConnectStore | undefined;
@@ -184,6 +187,7 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
   const registry = await findRegistry(kv);
   progress('Looking for checkpoints in the stores…');
   const first = await survey(options, 0);
+  if (registry === undefined) await options.checkStores?.(first);
   const surveyed = await surveyAll(options, first, registry?.config.partitions ?? 0);
   for (const found of surveyed) await checkLogEtcd(kv, found);
 
@@ -282,6 +286,7 @@ export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<R
     if (key !== undefined) await write([{ put: key, value: map.encode(layout) }]);
   }
 
+  await blockPublicAccessAgain(kv);
   const wasUpgraded = found.superblocks.some(({ features }) => features?.includes('incremental-checkpoints'));
   const nodesLostSeconds = first.rolledBack || wasUpgraded ? undefined : systemClock.now().seconds;
   await createConfig(

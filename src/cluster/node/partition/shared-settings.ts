@@ -10,7 +10,7 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { cipherFor } from '../../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
-import type { KeyValueStore } from '../../api/key-value.js';
+import type { KeyValueStore, StoredValue } from '../../api/key-value.js';
 import { SETTINGS_PREFIX } from '../../api/keys.js';
 import { MACHINES_REREAD_MS } from '../../limits.js';
 import { problemsOfCluster } from '../../registry/problems.js';
@@ -45,6 +45,10 @@ const SCHEDULE = 'snapshot-schedule';
 const { domain, region, signatureV2, compat, blockPublicAccess, limits, workers } = s3SettingsSchema.entries;
 const sharedSchema = v.object({ domain, region, signatureV2, compat, blockPublicAccess, limits, workers });
 
+function decodeShared(stored: StoredValue | undefined): v.InferOutput<typeof sharedSchema> {
+  return stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
+}
+
 /** The settings that belong to one machine. */
 export type OwnS3Settings = Pick<S3Settings, 'host' | 'port' | 'tls' | 'trustedProxies'>;
 
@@ -53,9 +57,7 @@ export function withSharedSettings(
   { host, port, tls, trustedProxies }: OwnS3Settings,
   { settings }: Pick<Registry, 'settings'>,
 ): S3Settings {
-  const stored = settings.get(S3);
-  const shared =
-    stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
+  const shared = decodeShared(settings.get(S3));
   const own: OwnS3Settings = { host, port };
   if (tls) own.tls = tls;
   if (trustedProxies) own.trustedProxies = trustedProxies;
@@ -65,6 +67,14 @@ export function withSharedSettings(
 export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Promise<void> {
   const value = encodeRecord(v.parse(sharedSchema, settings));
   await kv.transact([], [{ put: SETTINGS_PREFIX + S3, value }]);
+}
+
+/** A recovery cannot know whether the block was on, and nodes may start before the operator has set it again. */
+export async function blockPublicAccessAgain(kv: KeyValueStore): Promise<void> {
+  const key = SETTINGS_PREFIX + S3;
+  const { values } = await kv.transact([], [{ get: key }]);
+  const blocking = { ...decodeShared(values[0]?.[0]), blockPublicAccess: true };
+  await kv.transact([], [{ put: key, value: encodeRecord(blocking) }]);
 }
 
 /** Replaces a setting. `edit` runs again if another node has changed the setting meanwhile. */

@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { must } from '../../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
+import { withSharedSettings } from '../../../../src/cluster/node/partition/shared-settings.js';
 import { createConfig } from '../../../../src/cluster/registry/changes.js';
 import { NodeSession } from '../../../../src/cluster/registry/node-session.js';
 import { readRegistry } from '../../../../src/cluster/registry/registry.js';
@@ -66,8 +67,8 @@ async function rolledBack(t: Teardown, { encrypted = false, changesLeader = fals
   return partition;
 }
 
-function plan(partition: TestPartition, node: string): Promise<PartitionPlan[]> {
-  const { name, kv, log, keys, stores } = partition;
+function plan(partition: TestPartition, node: string, kv = partition.kv): Promise<PartitionPlan[]> {
+  const { name, log, keys, stores } = partition;
   const options = { name, kv, log, connect: stores.connect, progress: () => undefined, unlock: async () => keys };
   return planClusterRecovery({ ...options, folders: partition.folders(node), disks: [storeAddress('disk-3')] });
 }
@@ -102,6 +103,7 @@ t.test('a new node finds the rollback in the stores, and recovers what another n
   t.match(await recoverCluster(plans), { partitions: [{ lostBlobCount: 0, unknownBlobs: 0 }] });
   const pool = await partition.lead('b');
   t.ok(pool.log.epoch > 4096);
+  t.match(withSharedSettings({ host: '', port: 0 }, await readRegistry(partition.kv)), { blockPublicAccess: true });
   for (const key of ['old', 'new']) t.ok((await getObject(pool, key))?.equals(large), key);
   t.match(await runJob<CheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
   await t.rejects(plan(partition, 'c'), { code: 'EALREADY' });
@@ -185,6 +187,44 @@ t.test('a store that answers late halts a second history, and the longer one is 
   await discardUnknown(decided.index);
   await decided.log.external?.checkpoint();
   await until('they are deleted once the operator has decided', () => remaining().length === 0);
+});
+
+t.test('a recovery of one store beside the living cluster does not outrank it', long, async (t) => {
+  const partition = await TestPartition.create(t, etcd);
+  await createConfig(
+    partition.kv,
+    { name: partition.name, partitions: 1, leaseSeconds: 6, encrypted: false },
+    systemRandom,
+  );
+  const reach = (...numbers: number[]): void => {
+    for (const each of [1, 2, 3]) partition.store(each).fault = () => (numbers.includes(each) ? undefined : 'ENXIO');
+  };
+  // Only two stores get a checkpoint.
+  reach(2, 3);
+  const early = await partition.lead('a');
+  await putObject(early, 'old', large);
+  await early.log.external?.checkpoint();
+  await early.close();
+  reach(3);
+  await recoverCluster(await plan(partition, 'b', await etcd.connect('mistaken')));
+
+  // The time of a checkpoint has whole seconds.
+  await systemClock.sleep(1100);
+  reach(1, 2);
+  const living = await partition.lead('a');
+  for (let round = 0; round < 20; round++) await putObject(living, `new-${round}`, Buffer.from('new'));
+  await living.log.external?.checkpoint();
+  await living.close();
+
+  reach(1, 2, 3);
+  const expected = [{ source: { forked: true, point: { epoch: living.log.epoch } } }];
+  t.match(await plan(partition, 'c', await etcd.connect('empty')), expected, 'also if etcd is lost');
+  const plans = await plan(partition, 'c');
+  t.match(plans, expected);
+  await recoverCluster(plans);
+  const pool = await partition.lead('c');
+  t.equal(String(await getObject(pool, 'new-19')), 'new');
+  t.ok((await getObject(pool, 'old'))?.equals(large));
 });
 
 t.test('a partition that was recovered without most of its stores can be led', long, async (t) => {
