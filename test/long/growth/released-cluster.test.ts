@@ -7,6 +7,7 @@
  * - Commit 7e19a934 wrote `golden/cluster-ranges.tar.xz`. It moved one bucket to partition 0, and the keys of another
  *   from "m" on to 1.
  */
+import { readRegistry } from '../../../src/cluster/registry/registry.js';
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -106,6 +107,9 @@ async function open(t: Test, root: string, etcd: TestEtcd, name: string) {
     await node.ostraka(['cluster', 'join', name, ...etcd.arguments, ...addresses, ...key]);
     await until('all partitions are served', async () => (await admin.listBuckets()).Buckets?.length === 2, LIMIT_MS);
   };
+  // A restored etcd revives the lease of the killed node, which holds its name.
+  const kv = await etcd.connect(name);
+  await until('the old lease has expired', async () => (await readRegistry(kv)).alive.size === 0, LIMIT_MS);
   await start();
   return { buckets, admin, alice, node, key, start };
 }
