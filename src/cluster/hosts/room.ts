@@ -44,7 +44,7 @@ export function checkZones(code: Code, staying: readonly Pick<HostRecord, 'zone'
   }
 }
 
-/** The figures are in the terms of the standard class. @throws OperatingError ENOSPC */
+/** The figures are in the terms of the standard class. @throws OperatingError ENOSPC, EBUSY */
 export async function checkRoom(
   connection: Connection,
   partitions: readonly StatusReport[],
@@ -52,7 +52,7 @@ export async function checkRoom(
 ): Promise<void> {
   const first = must(partitions[0], 'a cluster has a partition');
   const code = parseCode(first.code);
-  const { list } = await connection.hosts();
+  const { list, states } = await connection.hosts();
   const staying: ForecastDisk[] = [];
   let shardBytes = 0;
   for (const each of presentHosts(list)) {
@@ -61,6 +61,10 @@ export async function checkRoom(
     const ownBytes = await shardBytesOn(connection, partitions, each);
     shardBytes += ownBytes;
     if (each.id === old.id || each.state !== 'active') continue;
+    // A new leader may not have reached the store yet.
+    if (!store.present && states.get(each.id)?.health === 'good') {
+      refuse('EBUSY', `the store of "${each.name}" is not online yet`);
+    }
     staying.push({
       directory: store.path,
       zone: each.zone,

@@ -33,16 +33,15 @@ t.test('setting up hosts', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_00
     marks: readonly (string | (() => Promise<boolean>))[],
   ): Promise<void> => {
     for (const mark of marks) {
-      const child = machines.start(host, line);
+      const child = machines.start(host, `${line} 2>${file(host, 'errors')}`);
       const ended = once(child, 'exit');
       const isDue = async (): Promise<boolean> =>
         child.exitCode !== null || (typeof mark === 'string' ? exists(file(host, mark)) : mark());
       await until('the command has got that far', isDue, WAIT_MS, 5);
       if (child.exitCode === null) kill(-(child.pid ?? NaN), 'SIGKILL');
-      t.ok(
-        [0, null].includes((await ended)[0] as number | null),
-        `${host} does not fail before ${String(mark).slice(0, 40)}`,
-      );
+      const [code] = (await ended) as [number | null];
+      const failure = code ? await readFile(file(host, 'errors'), 'utf8') : undefined;
+      t.equal(failure, undefined, `${host} does not fail before ${String(mark).slice(0, 40)}`);
     }
     await machines.run(host, line);
   };

@@ -102,6 +102,13 @@ async function countedStatus({ output }: Context, client: Client): Promise<Statu
   return status;
 }
 
+/** Returns undefined if no host is failing, because that status asks every partition. */
+async function statusWithFailingHosts(client: Client): Promise<AnswerOf<'status-all'> | undefined> {
+  const { hosts } = await client.request({ verb: 'cluster-report' });
+  const hasLosses = hosts?.some(({ health }) => health === 'failing') === true;
+  return hasLosses ? client.request({ verb: 'status-all' }) : undefined;
+}
+
 /** A partition learns only by reading that a store has lost shards, so the cluster's figure may be lower. */
 function withLossesOfHosts(status: StatusReport, whole: AnswerOf<'status-all'> | undefined): StatusReport {
   const { cluster, disks_may_fail: own = 0, survival } = status;
@@ -129,7 +136,7 @@ export async function printSurvival(context: Context & Pick<Session, 'part'>, cl
     const { message } = asOperatingError(thrown);
     output.warning(`the next figure may be too high, because the state of the hosts is unknown: ${message}`);
   };
-  const whole = counted.cluster ? await client.request({ verb: 'status-all' }).catch(warn) : undefined;
+  const whole = counted.cluster ? await statusWithFailingHosts(client).catch(warn) : undefined;
   const own = withLossesOfHosts(counted, whole);
   output.line(survivalSentence(own));
   for (const [pool, status] of others) {
