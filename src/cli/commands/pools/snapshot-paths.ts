@@ -1,10 +1,12 @@
 /** What `snapshot restore` and `snapshot rollback` share: how they read paths, and how many they report. */
 import { isAbsolute } from 'node:path';
+import { nodeMountpoint } from '../../../admin/client/node-mount-client.js';
 import { OperatingError } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
+import { readDefinition } from '../../../pool/config/pool-definition.js';
 import type { Session } from '../../shared/command.js';
 import { inPool } from '../../shared/path-on-pool.js';
 import { askDaemon } from '../../shared/with-pool.js';
@@ -50,6 +52,10 @@ export function ownName({ part, output }: Session, name: string): string {
 /** Returns where the pool is mounted on this machine. It does not open the pool. */
 export async function presentMountpoint(session: Session): Promise<string | undefined> {
   if (session.remote !== undefined) return undefined;
-  const answer = await askDaemon(session, session.pool, { verb: 'writers' }).catch(ignoreCodes('ECONNRESET'));
+  const { folders, pool } = session;
+  const { cluster } = await readDefinition(folders, pool);
+  // The status of a partition needs its leader.
+  if (cluster !== undefined) return (await nodeMountpoint(folders, pool, 'status')) ?? undefined;
+  const answer = await askDaemon(session, pool, { verb: 'status' }).catch(ignoreCodes('ECONNRESET'));
   return answer?.mountpoint ?? undefined;
 }
