@@ -29,7 +29,7 @@ class Scene {
     const store = {
       all: () => this.snapshots,
       get: (name: string) => this.snapshots.find((each) => each.name === name),
-      create: async (name: string, scheduled = false) => this.take(name, scheduled),
+      create: async (name: string, { scheduled = false } = {}) => this.take(name, scheduled),
       delete: async (name: string) => {
         this.snapshots = this.snapshots.filter((each) => each.name !== name);
       },
