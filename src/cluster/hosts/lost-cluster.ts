@@ -1,6 +1,7 @@
 /** Checks that a cluster is lost before hosts with a new list recover it. Two clusters would split its history. */
 import { refuse } from '../../base/errors.js';
 import { tryPort } from '../../base/net/ports.js';
+import { withoutBrackets } from '../../base/net/proxies.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { dataPlaces } from '../../pool/config/pool-definition.js';
 import type { KeyValueStore } from '../api/key-value.js';
@@ -16,7 +17,7 @@ async function runningOutside(list: HostList, address: string): Promise<string[]
   const isListed = presentHosts(list).some((each) => isStoreOf(address, each.id) || urlOf(each, 'store') === endpoint);
   if (endpoint === undefined || isListed) return [];
   const { hostname, port } = new URL(endpoint);
-  const failure = await tryPort(hostname.replace(/^\[|\]$/g, ''), Number(port), PORT_MS);
+  const failure = await tryPort(withoutBrackets(hostname), Number(port), PORT_MS);
   return failure === undefined ? [endpoint] : [];
 }
 

@@ -12,6 +12,7 @@ import { checkCode } from '../../pool/config/code.js';
 import type { Operation } from '../api/key-value.js';
 import { HOSTS_KEY } from '../api/keys.js';
 import type { ClusterEncryption, ClusterSlots } from '../node/partition/create-partition.js';
+import { readPartition } from '../node/partition/read-partition.js';
 import { activeHosts, type HostList, hostNamed, type HostRecord, type Hosts, presentHosts } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
 import { findRegistry, readRegistry } from '../registry/registry.js';
@@ -41,7 +42,7 @@ import { awaitRedundancy, awaitServices, refuseHalted, waitingFor } from './read
 import { finishRemoval, releaseDead } from './removal.js';
 import { refuseWithoutData } from './returning.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { storeIn, storesIn } from '../registry/host-stores.js';
+import { isStoreOf, storeIn, storesIn } from '../registry/host-stores.js';
 
 function recordOf({ id, name, host, port, secret, zone }: Host, { code, disks }: Store): HostRecord {
   return { id, name, host, port, secret, zone, code, disks, state: 'active' };
@@ -109,6 +110,20 @@ async function changeOwnRecord(connection: Connection, change: Partial<HostRecor
   if (own === undefined) return;
   const changed = { ...own, ...change };
   if (!isDeepStrictEqual(own, changed)) await connection.putHosts(changed);
+}
+
+/** Returns the host's zone. In a recovered cluster that is the zone of its store, and the list is corrected to match. */
+export async function restoreZone(connection: Connection): Promise<string | undefined> {
+  const { host, kv } = connection;
+  const { list } = await connection.hosts();
+  const listed = list.hosts.find(({ id }) => id === host.id)?.zone;
+  if (list.plan.recovers !== true) return listed;
+
+  const { membership } = await readPartition(kv, host.cluster, 0);
+  const store = membership.members.findLast(({ directory }) => isStoreOf(directory, host.id));
+  if (store === undefined || store.zone === listed) return listed;
+  await connection.exclusively(() => changeOwnRecord(connection, { zone: store.zone }));
+  return store.zone;
 }
 
 /** A repeated command must name the same dead host as the one that has put this host into the list. */

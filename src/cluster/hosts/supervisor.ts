@@ -66,6 +66,7 @@ import {
 import { applyMoves, followMoves, type Move, pendingMoves, writeMoves } from './moves.js';
 import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './machine/pools.js';
 import { pidFile } from './machine/processes.js';
+import { restoreZone } from './set-up.js';
 
 /** Stops the services in the order in which they need each other. */
 export async function stopServices(host: Host): Promise<void> {
@@ -298,7 +299,7 @@ class Supervisor {
     const listen = { host: host.bind, port };
     const hasAddress = node?.host === host.host && node.port === port && isDeepStrictEqual(own?.listen, listen);
     if (!hasJoined || !hasAddress) {
-      const zone = this.list?.hosts.find(({ id }) => id === host.id)?.zone;
+      const zone = await restoreZone(connection);
       await joinCluster(folders, connection.kv, {
         cluster,
         etcd: etcdSettings(host),

@@ -18,8 +18,8 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
   await writeFile(keyFile, randomBytes(16).toString('hex'), { mode: 0o600 });
   const key = `--key-file ${keyFile}`;
   const cluster = new HostCluster(machines);
-  await cluster.found('h1', `--encrypt ${key}`);
-  for (const host of ['h2', 'h3']) await cluster.join(host, key);
+  await cluster.found('h1', `--encrypt ${key} --zone rack-h1`);
+  for (const host of ['h2', 'h3']) await cluster.join(host, `${key} --zone rack-${host}`);
   await cluster.createBuckets();
 
   const create = (options: string, mayFail = false) => {
@@ -50,6 +50,7 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     await machines.reinstall('h2');
     await create('--recover --disk /mnt/a');
     t.match((await cluster.run('h2', `recover big --yes ${key}`, true)).stderr, /still has running stores/);
+    t.match((await cluster.run('h2', `recover big --force ${key}`, true)).stderr, /only the plan/);
     await cluster.run('h2', 'cluster leave big --force');
     await cluster.join('h2', key);
     await cluster.healthy();
@@ -60,10 +61,22 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     await machines.renumber('h2', 22);
     t.match((await create('--disk /mnt/a', true)).stderr, /add\s+--recover/);
     t.match((await create('--recover --disk /mnt/b', true)).stderr, /hold no data/);
+    t.match((await create('--recover --disk /mnt/a --lease 5s', true)).stderr, /--recover.*--lease/s);
     await recoverWithTwo();
     t.same(await cluster.losses(), []);
-    t.match((await cluster.join('h3', key)).stdout, /taken its disks back/);
+    t.match((await cluster.join('h3', `${key} --zone other`)).stdout, /taken its disks back/);
     await redundant();
+    const { hosts } = await cluster.json<{ hosts: { zone?: string }[] }>('cluster status big');
+    t.same(
+      hosts.map(({ zone }) => zone),
+      ['rack-h2', 'rack-h1', 'rack-h3'],
+      'each host has its former zone',
+    );
+    const allAskForAcceptance = async (): Promise<boolean> => {
+      const { stdout } = await cluster.run('h1', 'events big --json');
+      return new Set(stdout.match(/recover \S+ --discard-unknown/g)).size === HOSTS.length;
+    };
+    await t.resolves(until('every partition has reported its recovery', allAskForAcceptance, WAIT_MS, 3000));
   });
 
   await t.test('a host has lost its data too', async (t) => {

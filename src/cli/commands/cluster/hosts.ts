@@ -193,7 +193,16 @@ async function createAgain(session: Session, wanted: WantedHost, plan: HostList[
   output.line('On each further host, run this, with its own name for HOST:');
   output.line(`  ${next}`);
   output.line(recoveryStep(name));
-  output.result({ name, host: host.name, next, service: isService, warnings });
+  // The cluster's code and partitions are unknown until the recovery has read them.
+  output.result({
+    name,
+    host: host.name,
+    disk_code: store.code,
+    disks_may_fail: parseCode(store.code).m,
+    next,
+    service: isService,
+    warnings,
+  });
 }
 
 export const create = command(
@@ -226,7 +235,7 @@ export const create = command(
       ...BOOT_KEY_OPTIONS,
       '--recover': {
         about: 'all hosts have lost their system disks: begin again with the data on these disks',
-        conflicts: ['code', 'partitions', 'encrypt', 'keyFile', 'credential', 'rememberKeyFile'],
+        conflicts: ['hosts', 'code', 'partitions', 'lease', 'encrypt', 'keyFile', 'credential', 'rememberKeyFile'],
       },
     },
     help: `

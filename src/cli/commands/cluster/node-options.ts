@@ -3,6 +3,7 @@ import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { withoutBrackets } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
 import { LEASE_SECONDS } from '../../../cluster/registry/records.js';
@@ -48,7 +49,7 @@ export function inRange(
 export function parseAdvertised(advertise: string, option: string, port = PEER_PORT): Address {
   const url = parseServerUrl(advertise, option, { scheme: 'https', port });
   const advertised = {
-    host: url.hostname.replace(/^\[|\]$/g, ''),
+    host: withoutBrackets(url.hostname),
     port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)),
   };
   if (['0.0.0.0', '::'].includes(advertised.host)) {
@@ -68,7 +69,7 @@ export function parsePeerListen(text: string): Address {
 
 /** Connecting a UDP socket sends nothing, and makes the kernel choose the source address. */
 async function sourceAddress({ hostname, port }: URL): Promise<string> {
-  const { address, family } = await lookup(hostname.replace(/^\[|\]$/g, ''));
+  const { address, family } = await lookup(withoutBrackets(hostname));
   const socket = createSocket(family === 6 ? 'udp6' : 'udp4');
   try {
     socket.connect(Number(port || 443), address);
