@@ -19,12 +19,9 @@ t.test('a cluster that is nearly full', { skip: lacksOwnNetwork || lacksEtcd(), 
   const machines = await Machines.create(t, HOSTS.length);
   for (const host of HOSTS) await machines.limitDisks(t, host, '192M');
   await machines.run('h1', `ostraka cluster create big ${own('h1')} --partitions 2 --lease 20s`);
-  for (const host of HOSTS.slice(1)) {
-    await machines.run(
-      host,
-      `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`,
-    );
-  }
+  const join = (host: string) =>
+    machines.run(host, `ssh h1 ostraka cluster invite big | ostraka cluster join big --invite-file - ${own(host)}`);
+  for (const host of HOSTS.slice(1)) await join(host);
   const { daemon_pid: pid } = await machines.json<{ daemon_pid: number }>('h1', 'ostraka status big-store');
   t.ok(pid > 0 && getPriority(pid) === getPriority(), 'the store does not outrank etcd, with which it shares a unit');
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big alice');
@@ -79,4 +76,8 @@ t.test('a cluster that is nearly full', { skip: lacksOwnNetwork || lacksEtcd(), 
   }
   t.match((await machines.run('h1', 'ostraka compact big --watch')).stdout, /Compact freed/);
   t.match(await machines.run('h1', 'ostraka check big'), { code: 0 });
+
+  await machines.fill('h2', MiB);
+  await machines.reinstall('h2');
+  t.match((await join('h2')).stdout, /taken its disks back/, 'a reinstalled host returns although its store is full');
 });

@@ -160,6 +160,17 @@ void t.test('a damaged catalog is refused, and its owner repairs it', async (t) 
   t.match(await read(), { diskId: id });
 });
 
+void t.test('the owner writes a catalog again that the store has lost', async (t) => {
+  const store = new MemoryStore();
+  await initialise(store);
+  const disk = await openDisk(t, store);
+  const [lost] = store.keys();
+  store.fault = ({ kind, key }) => (kind === 'read' && key === lost ? 'EBADMSG' : undefined);
+  await inspectSuperblock(disk);
+  t.equal(disk.health.checksumErrors, 1);
+  t.match(await withDirectory(openerOf(store), store.address, readSuperblock), { diskId: id });
+});
+
 void t.test('probes are rare, and notice another writer (I9), an outage and an emptied store', async (t) => {
   const store = new MemoryStore();
   const membership = await initialise(store);
