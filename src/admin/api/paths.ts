@@ -3,22 +3,18 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { text, about, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
 import { storedName } from '../../base/printable.js';
 import { SUBCODES } from '../../base/subcodes.js';
-import { respell } from '../../base/values/spellings.js';
-import { rowAt } from '../../engine/history/mirrors/tree-states.js';
-import { SavedState } from '../../engine/history/snapshots/saved-state.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import { isDirectory } from '../../engine/namespace/api/modes.js';
 import type { Bucket } from '../../engine/namespace/api/object-store.js';
-import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { keyAt } from '../../engine/objects/key-places.js';
 import { toBytes, toText } from '../../engine/objects/keys.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import type { Pool } from '../../pool/pool.js';
 import type { Host } from './host.js';
 import type { Parsed } from './operation.js';
+import { spelledInPool } from './spelled-paths.js';
 
 export const objectPlaceSchema = v.object({
   bucket: text,
@@ -37,42 +33,6 @@ interface Found {
   readonly isDirectory: boolean;
   /** The last name, with one character for each byte. The root has none. */
   readonly name?: { readonly parent: number; readonly name: string };
-}
-
-/** Without a snapshot, it looks among the present files. */
-async function exists({ index }: Pool, names: readonly string[], snapshot?: Snapshot): Promise<boolean> {
-  const state = new SavedState(index, snapshot?.id ?? Infinity, systemClock);
-  const row = await rowAt(state, names.map(storedName)).catch(ignoreCodes('ENOTDIR'));
-  return row !== undefined;
-}
-
-/** Gives a typed path the spelling that it has in the present files. */
-export function spelledInPool(pool: Pool, names: readonly string[]): Promise<string[]> {
-  return respell(names, (path) => exists(pool, path));
-}
-
-/**
- * Returns the spellings that a typed path has in a snapshot, and in the present files. They differ only if a name has
- * changed its spelling. Two spellings that exist side by side are two files, of which the typed one is meant.
- */
-export async function spelledInBoth(
-  pool: Pool,
-  names: readonly string[],
-  snapshot: Snapshot,
-): Promise<{ saved: string[]; present: string[] }> {
-  const saved: string[] = [];
-  const present: string[] = [];
-  const wasThere = (last: readonly string[]): Promise<boolean> => exists(pool, [...saved, ...last], snapshot);
-  const isThere = (last: readonly string[]): Promise<boolean> => exists(pool, [...present, ...last]);
-  for (const name of names) {
-    const meant = await respell([name], async (last) => (await wasThere(last)) || isThere(last));
-    const old = await respell(meant, wasThere);
-    const current = await respell(meant, isThere);
-    const isRespelled = !(await isThere(old)) && !(await wasThere(current));
-    saved.push(...(isRespelled ? old : meant));
-    present.push(...(isRespelled ? current : meant));
-  }
-  return { saved, present };
 }
 
 /**

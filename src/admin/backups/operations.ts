@@ -7,7 +7,7 @@ import { keepSchema } from '../../copies/backup/definitions.js';
 import { pointReportSchema } from '../../copies/backup/results.js';
 import { stored } from '../../copies/backup/site.js';
 import { operation, scoped } from '../api/operation.js';
-import { spelledInPool } from '../api/paths.js';
+import { spelledInPool } from '../api/spelled-paths.js';
 import { browseOperations } from './browsing.js';
 import { namesOf, needWritable, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';

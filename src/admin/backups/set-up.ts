@@ -20,7 +20,8 @@ import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { NO_SCHEDULE } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
 import { always, operation, scoped, type Parsed } from '../api/operation.js';
-import { lookUp, spelledInPool } from '../api/paths.js';
+import { lookUp } from '../api/paths.js';
+import { spelledInPool } from '../api/spelled-paths.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import {
   address,

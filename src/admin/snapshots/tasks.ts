@@ -8,7 +8,7 @@ import type { Difference, RestoreProgress, Snapshot } from '../../engine/namespa
 import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
 import { PagedTask } from '../api/paged-task.js';
-import { spelledInBoth } from '../api/paths.js';
+import { spelledInBoth } from '../api/spelled-paths.js';
 import {
   snapshotReport,
   type DeletionState,

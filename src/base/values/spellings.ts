@@ -18,18 +18,24 @@ function spellingsOf(name: string): string[] {
 
 type Exists = (names: readonly string[]) => Promise<boolean>;
 
-async function findName(above: readonly string[], name: string, exists: Exists): Promise<string> {
+/** Returns undefined if the name has several spellings, and none exists. */
+async function findName(above: readonly string[], name: string, exists: Exists): Promise<string | undefined> {
   const spellings = spellingsOf(name);
   if (spellings.length === 1) return name;
   for (const spelling of spellings) {
     if (await exists([...above, spelling])) return spelling;
   }
-  return name;
+  return undefined;
 }
 
 /** Gives each name of a path the spelling with which it exists. The typed one comes first, and stays if none exists. */
 export async function respell(names: readonly string[], exists: Exists): Promise<string[]> {
   const found: string[] = [];
-  for (const name of names) found.push(await findName(found, name, exists));
-  return found;
+  for (const name of names) {
+    const spelling = await findName(found, name, exists);
+    // Nothing exists below an absent name.
+    if (spelling === undefined) break;
+    found.push(spelling);
+  }
+  return found.concat(names.slice(found.length));
 }

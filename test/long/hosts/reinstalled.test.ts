@@ -65,7 +65,7 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     await recoverWithTwo();
     t.same(await cluster.losses(), []);
     t.match((await cluster.join('h3', `${key} --zone other`)).stdout, /taken its disks back/);
-    await redundant();
+    const { partitions } = await redundant();
     const { hosts } = await cluster.json<{ hosts: { zone?: string }[] }>('cluster status big');
     t.same(
       hosts.map(({ zone }) => zone),
@@ -74,7 +74,7 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     );
     const allAskForAcceptance = async (): Promise<boolean> => {
       const { stdout } = await cluster.run('h1', 'events big --all --json');
-      return new Set(stdout.match(/recover \S+ --discard-unknown/g)).size === HOSTS.length;
+      return new Set(stdout.match(/recover \S+ --discard-unknown/g)).size === partitions.length;
     };
     await t.resolves(until('every partition has reported its recovery', allAskForAcceptance, WAIT_MS, 3000));
   });
