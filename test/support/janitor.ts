@@ -70,15 +70,16 @@ async function mountsOf(folders: readonly string[]): Promise<string[]> {
 
 /** Returns the processes that were started with one of these directories, or a path under it, in their environment. */
 export async function pidsOf(folders: readonly string[]): Promise<number[]> {
-  const found: number[] = [];
-  for (const name of await readdir('/proc')) {
-    if (!/^\d+$/.test(name) || Number(name) === process.pid) continue;
+  const names = await readdir('/proc');
+  const others = names.filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid);
+  const examine = async (name: string): Promise<number[]> => {
     const environment = await readFile(`/proc/${name}/environ`, 'utf8').catch(() => '');
-    if (environment.split('\0').some((line) => isWithin(line.slice(line.indexOf('=') + 1), folders))) {
-      found.push(Number(name));
-    }
-  }
-  return found;
+    const hasFolder = environment.split('\0').some((line) => isWithin(line.slice(line.indexOf('=') + 1), folders));
+    return hasFolder ? [Number(name)] : [];
+  };
+  // In a busy test, one read after the other takes so long that new commands start meanwhile.
+  const found = await Promise.all(others.map(examine));
+  return found.flat();
 }
 
 async function loopsOf(folders: readonly string[]): Promise<string[]> {
