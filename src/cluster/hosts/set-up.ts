@@ -112,7 +112,7 @@ async function changeOwnRecord(connection: Connection, change: Partial<HostRecor
   if (!isDeepStrictEqual(own, changed)) await connection.putHosts(changed);
 }
 
-/** Returns the host's zone. In a recovered cluster that is the zone of its store, and the list is corrected to match. */
+/** Returns the host's zone. In a recovered cluster that is the zone of its store, to which it corrects the list. */
 export async function restoreZone(connection: Connection): Promise<string | undefined> {
   const { host, kv } = connection;
   const { list } = await connection.hosts();
