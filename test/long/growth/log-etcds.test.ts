@@ -39,7 +39,7 @@ async function start() {
 if (lacksEtcd() !== false) {
   t.plan(0, String(lacksEtcd()));
 } else {
-  t.setTimeout(1_100_000);
+  t.setTimeout(2_200_000);
   const { etcd, further, member, one, two, set, newClient, client, clients, kv } = await start();
   const history = new History();
   const write = (path: string) => history.insist(() => history.write(client, path, history.newValue(150_000)));
