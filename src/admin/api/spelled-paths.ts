@@ -1,7 +1,7 @@
 /** Gives a typed path the spelling that it has in a pool's files or in a snapshot. */
 import { systemClock } from '../../base/async/clock.js';
 import { storedName } from '../../base/printable.js';
-import { respell } from '../../base/values/spellings.js';
+import { hasOneSpelling, respell } from '../../base/values/spellings.js';
 import { SavedState } from '../../engine/history/snapshots/saved-state.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
@@ -54,6 +54,7 @@ async function spelledIn(walks: readonly PathWalk[], name: string): Promise<stri
 }
 
 export async function spelledInPool(pool: Pool, names: readonly string[]): Promise<string[]> {
+  if (names.every(hasOneSpelling)) return [...names];
   const present = new PathWalk(pool);
   for (const name of names) {
     if (!present.exists) break;

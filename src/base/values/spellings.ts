@@ -16,13 +16,16 @@ function spellingsOf(name: string): string[] {
   return [...new Set(spellings)];
 }
 
+export function hasOneSpelling(name: string): boolean {
+  return spellingsOf(name).length === 1;
+}
+
 type Exists = (names: readonly string[]) => Promise<boolean>;
 
 /** Returns undefined if the name has several spellings, and none exists. */
 async function findName(above: readonly string[], name: string, exists: Exists): Promise<string | undefined> {
-  const spellings = spellingsOf(name);
-  if (spellings.length === 1) return name;
-  for (const spelling of spellings) {
+  if (hasOneSpelling(name)) return name;
+  for (const spelling of spellingsOf(name)) {
     if (await exists([...above, spelling])) return spelling;
   }
   return undefined;

@@ -11,7 +11,7 @@ import { isMarked } from '../../data/disk/identity/unfinished.js';
 import { placeOpener } from '../../data/disk/places.js';
 import { storePool } from '../../pool/config/partition-name.js';
 import { dataPlaces } from '../../pool/config/pool-definition.js';
-import { type HostRecord, presentHosts } from '../registry/hosts.js';
+import { type HostList, type HostRecord, presentHosts } from '../registry/hosts.js';
 import { readPartition } from '../node/partition/read-partition.js';
 import { isStoreOf } from '../registry/host-stores.js';
 import { findRegistry } from '../registry/registry.js';
@@ -25,6 +25,11 @@ import { checkDead } from './removal.js';
 
 interface Naming extends Pick<HostRecord, 'name' | 'zone'> {
   readonly isNamed: boolean;
+}
+
+/** Whether the cluster was created with `--recover`, and `ostraka recover` is still to come. */
+export async function awaitsRecovery({ kv }: Connection, list: HostList): Promise<boolean> {
+  return list.plan.recovers === true && (await findRegistry(kv)) === undefined;
 }
 
 export function refuseWithoutData(cluster: string): never {
@@ -114,7 +119,12 @@ export async function resumeIdentity(connection: Connection, store: Client, want
   const old = owners.at(-1);
   if (old === undefined) {
     const id = list.plan.recovers === true ? await formerId(host, store) : undefined;
-    if (id !== undefined && (await isAwaited(connection, id))) return takeStore({ ...host, id }, store);
+    if (id !== undefined && (await isAwaited(connection, id))) {
+      if (wanted.zone !== undefined) {
+        refuse('EINVAL', 'a host of a recovered cluster gets its former zone back', 'Leave out --zone.');
+      }
+      return takeStore({ ...host, id }, store);
+    }
     const pool = storePool(host.cluster);
     refuse(
       'EEXIST',

@@ -40,7 +40,7 @@ import { askPool, partitionStates } from './machine/pools.js';
 import type { Store } from './preparation.js';
 import { awaitRedundancy, awaitServices, refuseHalted, waitingFor } from './readiness.js';
 import { finishRemoval, releaseDead } from './removal.js';
-import { refuseWithoutData } from './returning.js';
+import { awaitsRecovery, refuseWithoutData } from './returning.js';
 import { SUBCODES } from '../../base/subcodes.js';
 import { isStoreOf, storeIn, storesIn } from '../registry/host-stores.js';
 
@@ -141,9 +141,9 @@ function hasSameNameOrAddress(host: Host, other: HostRecord): boolean {
 
 /** @throws OperatingError unless a machine with empty disks may join */
 export async function checkNewcomer(connection: Connection, replaces: string | undefined): Promise<void> {
-  const { host, kv } = connection;
+  const { host } = connection;
   const { list } = await connection.hosts();
-  if (list.plan.recovers === true && (await findRegistry(kv)) === undefined) refuseWithoutData(host.cluster);
+  if (await awaitsRecovery(connection, list)) refuseWithoutData(host.cluster);
   checkPlaceIsFree(host, list, replaces);
 }
 

@@ -64,7 +64,8 @@ t.test('all are reinstalled', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3
     t.match((await create('--recover --disk /mnt/a --lease 5s', true)).stderr, /--recover.*--lease/s);
     await recoverWithTwo();
     t.same(await cluster.losses(), []);
-    t.match((await cluster.join('h3', `${key} --zone other`)).stdout, /taken its disks back/);
+    await t.rejects(cluster.join('h3', `${key} --zone other`), /former\s+zone/);
+    t.match((await cluster.join('h3', key)).stdout, /taken its disks back/);
     const { partitions } = await redundant();
     const { hosts } = await cluster.json<{ hosts: { zone?: string }[] }>('cluster status big');
     t.same(

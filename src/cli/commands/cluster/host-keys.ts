@@ -98,10 +98,9 @@ export async function unlockCluster(
   if (slots !== undefined) return { slots, clusterKeys: await unlockHost(context, host, slots) };
   const { list } = await connection.patiently(() => connection.hosts());
   if (list.encrypted !== true && (context.keyFile ?? host.credential) !== undefined) {
-    const { findRegistry } = await import('../../../cluster/registry/registry.js');
-    const registry = await connection.patiently(() => findRegistry(connection.kv));
-    const awaitsRecovery = list.plan.recovers === true && registry === undefined;
-    const hint = awaitsRecovery ? 'Before the recovery, only "ostraka recover" takes the key.' : undefined;
+    const { awaitsRecovery } = await import('../../../cluster/hosts/returning.js');
+    const isEarly = await connection.patiently(() => awaitsRecovery(connection, list));
+    const hint = isEarly ? 'Before the recovery, only "ostraka recover" takes the key.' : undefined;
     const state = hint === undefined ? 'is not encrypted' : 'has no keys in etcd';
     refuse('EINVAL', `a key was given, but cluster "${host.cluster}" ${state}`, hint);
   }

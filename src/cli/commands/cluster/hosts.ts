@@ -235,7 +235,17 @@ export const create = command(
       ...BOOT_KEY_OPTIONS,
       '--recover': {
         about: 'all hosts have lost their system disks: begin again with the data on these disks',
-        conflicts: ['hosts', 'code', 'partitions', 'lease', 'encrypt', 'keyFile', 'credential', 'rememberKeyFile'],
+        conflicts: [
+          'hosts',
+          'code',
+          'partitions',
+          'lease',
+          'zone',
+          'encrypt',
+          'keyFile',
+          'credential',
+          'rememberKeyFile',
+        ],
       },
     },
     help: `
