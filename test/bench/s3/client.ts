@@ -44,6 +44,8 @@ export class BenchClient {
     private readonly port: number,
     private readonly credentials: Credentials,
     private readonly host = '127.0.0.1',
+    /** The authority of a server that uses TLS. */
+    private readonly ca?: string,
   ) {}
 
   close(): void {
@@ -138,7 +140,7 @@ export class BenchClient {
       if (idle.connection.reusable && performance.now() - idle.sinceMs < REUSE_MS) return idle.connection;
       this.#close(idle.connection);
     }
-    const connection = new Connection(this.host, this.port);
+    const connection = new Connection(this.host, this.port, this.ca);
     this.#open.add(connection);
     return connection;
   }

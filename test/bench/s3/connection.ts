@@ -3,6 +3,7 @@
  * copies each 64 KiB, and would take as much processor time as a server.
  */
 import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 
 const IDLE_LIMIT_MS = 600_000;
 /** All connections share it, since each read is handled at once. It fits in a processor's second-level cache. */
@@ -39,18 +40,20 @@ export class Connection {
   #exchange: Exchange | undefined;
   #reusable = true;
 
-  constructor(host: string, port: number) {
+  constructor(host: string, port: number, ca?: string) {
     const callback = (bytes: number): boolean => {
       this.#receive(READ_BUFFER.subarray(0, bytes));
       return true;
     };
-    this.#socket = connect({
+    const options = {
       host,
       port,
       noDelay: true,
       timeout: IDLE_LIMIT_MS,
       onread: { buffer: READ_BUFFER, callback },
-    })
+    };
+    const socket = ca === undefined ? connect(options) : connectTls({ ...options, ca }).setNoDelay();
+    this.#socket = socket
       .on('timeout', () => this.#socket.destroy(new Error('the request timed out')))
       .on('error', (error) => this.#exchange?.reject(error))
       .on('close', () => this.#exchange?.reject(new Error('the connection was closed')));

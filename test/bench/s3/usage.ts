@@ -25,7 +25,7 @@ async function statOf(path: string): Promise<{ parent: number; own: number; ende
 }
 
 /** Returns the processes whose environment names the directory `root`, and their descendants. */
-async function processesOf(root: string): Promise<number[]> {
+export async function processesOf(root: string): Promise<number[]> {
   const found = new Set(await pidsOf([root]));
   const all = (await readdir('/proc')).filter((name) => /^\d+$/.test(name));
   const parents = await Promise.all(all.map(async (name) => [Number(name), (await statOf(name)).parent] as const));
@@ -75,6 +75,26 @@ export class ProcessorMeter {
       eventLoop: (await statOf(`${owner}/task/${owner}`)).own,
     };
   }
+}
+
+/** Returns the milliseconds that each kind of process spends during `act`. A child that ends counts with its parent. */
+export async function timeByKind(
+  root: string,
+  kindOf: (commandLine: string) => string,
+  act: () => Promise<unknown>,
+): Promise<Map<string, number>> {
+  const times = new Map<string, number>();
+  const add = async (sign: number): Promise<void> => {
+    for (const pid of await processesOf(root)) {
+      const kind = kindOf(await readProc(`${pid}/cmdline`));
+      const { own, endedChildren } = await statOf(`${pid}`);
+      times.set(kind, (times.get(kind) ?? 0) + (sign * (own + endedChildren)) / 1000);
+    }
+  };
+  await add(-1);
+  await act();
+  await add(1);
+  return times;
 }
 
 /** Samples the sum of the processes' proportional set sizes during `act`. Shared memory therefore counts once. */
