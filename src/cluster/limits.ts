@@ -10,8 +10,21 @@ export const ETCD_SUSPECT_MS = 400;
  * answered.
  */
 export const ETCD_GRACE_MS = 300;
-/** A watch cannot tell a hung member from a quiet one, so the client probes the member at this interval. */
-export const ETCD_WATCH_PROBE_MS = 700;
+/**
+ * A watch cannot tell a hung member from a quiet one, so the client probes a member that has not answered for this
+ * long. At the usual lease, a node's renewals make that unnecessary.
+ */
+export const ETCD_WATCH_PROBE_MS = 1200;
+/** Replaces that in the processes on whose watches no failover depends. */
+export const ETCD_PATIENT_PROBE_MS = 5000;
+/** How often the client looks whether such a probe is due. */
+export const ETCD_WATCH_CHECK_MS = 500;
+/** The connection is steady once nothing has failed for this long. Every regular read has been repeated by then. */
+export const ETCD_STEADY_MS = 10_000;
+/** While the connection is steady, a regular read is only a precaution, and is made this often. */
+export const STEADY_READ_MS = 30_000;
+/** The pause before a watch that has failed begins again. */
+export const WATCH_RETRY_MS = 500;
 /** The time limit of a probe and of a login. It exceeds an election at etcd's default settings. */
 export const ETCD_PROBE_MS = 4000;
 /** The time limit of the first attempt at a request that may be repeated. Several attempts fit into a lease. */
@@ -20,7 +33,7 @@ export const ETCD_ATTEMPT_MS = 1500;
 export const ETCD_UNREACHABLE_MS = 3000;
 /** The pause after all members have failed a request. */
 export const ETCD_RETRY_PAUSE_MS = 100;
-/** An idle leader learns within this time that it was replaced. */
+/** An idle leader learns within this time that it was replaced, also if no watch tells it. */
 export const LEADERSHIP_CONFIRM_MS = 1000;
 /** After a failure the certificates and the password are read again, but not more often than this. */
 export const ETCD_REREAD_MS = 500;

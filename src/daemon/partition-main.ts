@@ -17,6 +17,7 @@ import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
+import { ETCD_PATIENT_PROBE_MS } from '../cluster/limits.js';
 import { partitionName } from '../pool/config/partition-name.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
@@ -105,7 +106,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const folders = partitionFolders(ownFolders());
   const definition = await readDefinition(folders, pool);
   const { name, partition, etcd, node } = must(definition.cluster, 'a node starts only the daemons of partitions');
-  const kv = await connectEtcd(etcd, name, { log });
+  const kv = await connectEtcd(etcd, name, { log, watchProbeMs: ETCD_PATIENT_PROBE_MS });
 
   const resignAndExit = async (): Promise<void> => {
     await Promise.race([resign(kv, partition, revision).catch(ignoreFailure), systemClock.sleep(RESIGN_MS)]);
@@ -119,6 +120,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   const lock = await takeLocalLock(folders, pool, 'replica');
   await learnDescriptorLimit();
   const view = await watchCluster(kv, systemClock);
+  view.onChange(() => void leadership.confirm().catch(ignoreFailure));
   const peers = new Peers({
     view,
     self: node.name,

@@ -21,6 +21,8 @@ export interface Clock {
   now(): Time;
   /** Runs `action` once after `delayMs`. The timer alone does not keep the process alive. */
   after(delayMs: number, action: () => void): Cancel;
+  /** Shortens the pause of a repeating timer a little, so that all such timers come to wake the process together. */
+  aligned?(pauseMs: number): number;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
   /** Lets the event loop run other I/O and timers before the promise resolves. */
@@ -40,6 +42,20 @@ export interface Random {
   below(below: number): number;
 }
 
+/** Repeating timers fire at the multiples of the first of these that divides their pause. */
+const ALIGNMENTS_MS = [1000, 500];
+/** A pause loses at most this share, because some callers measure time by counting their rounds. */
+const ALIGNMENT_SHARE = 0.1;
+/** Node's timers may fire this much too early. */
+const EARLY_MS = 5;
+
+export function alignedPause(nowMs: number, pauseMs: number): number {
+  const gridMs = ALIGNMENTS_MS.find((each) => pauseMs >= each && pauseMs % each === 0);
+  if (gridMs === undefined) return pauseMs;
+  const lateMs = ((Math.floor(nowMs) + EARLY_MS) % gridMs) - EARLY_MS;
+  return pauseMs - Math.min(lateMs, ALIGNMENT_SHARE * pauseMs);
+}
+
 /** The machine's clock. */
 export const systemClock: Clock = {
   monotonicMs: () => performance.now(),
@@ -54,6 +70,7 @@ export const systemClock: Clock = {
       clearTimeout(timer);
     };
   },
+  aligned: (pauseMs) => alignedPause(performance.now(), pauseMs),
   sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
   yield: () => new Promise((resolve) => setImmediate(resolve)),
 };

@@ -8,7 +8,7 @@ import type { Cancel, Clock } from './clock.js';
  * @param pauseMs a function is asked before each pause
  */
 export function repeatEvery(
-  clock: Pick<Clock, 'after'>,
+  clock: Pick<Clock, 'after' | 'aligned'>,
   pauseMs: number | (() => number),
   round: () => Awaitable<void>,
 ): Cancel {
@@ -16,7 +16,8 @@ export function repeatEvery(
   let cancelPause: Cancel | undefined;
   const pause = (): void => {
     if (cancelled) return;
-    cancelPause = clock.after(typeof pauseMs === 'number' ? pauseMs : pauseMs(), () => {
+    const wantedMs = typeof pauseMs === 'number' ? pauseMs : pauseMs();
+    cancelPause = clock.after(clock.aligned?.(wantedMs) ?? wantedMs, () => {
       if (!cancelled) void when(round(), pause);
     });
   };

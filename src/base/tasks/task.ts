@@ -22,7 +22,7 @@ export interface Gate {
 }
 
 export interface TaskContext {
-  readonly clock: Pick<Clock, 'after' | 'now' | 'monotonicMs'>;
+  readonly clock: Pick<Clock, 'after' | 'aligned' | 'now' | 'monotonicMs'>;
   readonly log: Log;
   readonly gate?: Gate | undefined;
 }
@@ -180,7 +180,7 @@ export class Task {
     this.#error = undefined;
     this.#failures = 0;
     if (this.#problem === undefined) this.#succeededAt = this.context.clock.now().seconds;
-    if (everyMs !== undefined) this.#arm(everyMs);
+    if (everyMs !== undefined) this.#arm(this.context.clock.aligned?.(everyMs) ?? everyMs);
   }
 
   #arm(delayMs: number): void {

@@ -79,12 +79,17 @@ export interface KeyValueStore {
    * be in one.
    */
   readonly logEtcds?: LogEtcds | undefined;
+  /**
+   * True if a watch is running, and nothing has failed lately. etcd has then not been restarted or restored, and the
+   * watches have reported every change.
+   */
+  readonly isSteady?: boolean | undefined;
   /** Runs the operations atomically if all conditions hold. It is linearizable, also if it only reads. */
   transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome>;
   /**
    * Yields the changes of a range, starting with `fromRevision`, and reconnects when necessary. It ends when `signal`
    * aborts.
-   * @throws OperatingError ESTALE if that history was compacted, in which case the caller must read the range again
+   * @throws OperatingError ESTALE if that history was compacted or rolled back. The caller must read the range again.
    */
   watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncIterable<readonly KeyChange[]>;
   grantLease(ttlSeconds: number): Promise<Lease>;

@@ -20,6 +20,7 @@ export const TRIAL_KEY = 'trial';
 
 /** These keys exist in a cluster that `cluster create` has made. */
 export const HOSTS_KEY = 'hosts/list';
+export const HOSTS_PREFIX = 'hosts/';
 export const HOSTS_LOCK_KEY = 'hosts/lock';
 export const HOSTS_KEY_SLOTS_KEY = 'hosts/key-slots';
 export const HOST_STATES_PREFIX = 'hosts/states/';

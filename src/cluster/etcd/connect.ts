@@ -1,7 +1,7 @@
 /** Checks a machine's settings for etcd, and creates the client. */
 import { Buffer } from 'node:buffer';
-import { readFile } from 'node:fs/promises';
-import { systemClock, type Clock } from '../../base/async/clock.js';
+import { readFile, stat } from 'node:fs/promises';
+import { systemClock, type Cancel, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, orElse, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -21,6 +21,8 @@ import { RoutedStore } from './routed-store.js';
 export interface EtcdOptions {
   readonly clock?: Clock;
   readonly log?: Log;
+  /** Replaces ETCD_WATCH_PROBE_MS. */
+  readonly watchProbeMs?: number;
 }
 
 /** Returns the URL with an explicit port. A message does not repeat a URL that may hold a password. */
@@ -57,6 +59,7 @@ function checkedUrls(settings: EtcdSettings): string[] {
 
 /** Returns a clock on which every interval takes longer by a factor. */
 function slowed(clock: Clock, factor: number): Clock {
+  if (factor === 1) return clock;
   return {
     now: () => clock.now(),
     sleep: (delayMs) => clock.sleep(delayMs),
@@ -66,9 +69,27 @@ function slowed(clock: Clock, factor: number): Clock {
   };
 }
 
+function urlsIn(settings: EtcdSettings, text: string): string[] {
+  return checkedUrls({ ...settings, endpoints: text.match(/\S+/g) ?? settings.endpoints });
+}
+
 async function currentUrls(settings: EtcdSettings): Promise<string[]> {
   const text = settings.membersFile === undefined ? '' : await readFile(settings.membersFile, 'utf8').catch(orElse(''));
-  return checkedUrls({ ...settings, endpoints: text.match(/\S+/g) ?? settings.endpoints });
+  return urlsIn(settings, text);
+}
+
+function followMembersFile(settings: EtcdSettings, clock: Clock, use: (urls: string[]) => void): Cancel | undefined {
+  const { membersFile } = settings;
+  if (membersFile === undefined) return undefined;
+  let usedStamp: string | undefined;
+  const follow = async (): Promise<void> => {
+    const { ino, ctimeMs, size } = await stat(membersFile);
+    const stamp = `${ino} ${ctimeMs} ${size}`;
+    if (stamp === usedStamp) return;
+    use(urlsIn(settings, await readFile(membersFile, 'utf8')));
+    usedStamp = stamp;
+  };
+  return repeatEvery(clock, ETCD_MEMBERS_REREAD_MS, () => follow().catch(ignoreFailure));
 }
 
 /** Returns the members of the first etcd, and the means to reach others with the same credentials. */
@@ -80,10 +101,8 @@ export async function openEndpoints(settings: EtcdSettings, clusterName: string,
   const prefix = clusterPrefix(clusterName);
   const credentials = await Credentials.read(settings, clock, log);
   const endpointAt = (url: string): Endpoint => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock);
-  const first = new Endpoints(urls.map(endpointAt), clock, log);
-  const follow = (): Promise<void> =>
-    currentUrls(settings).then((now) => first.replace(now, endpointAt), ignoreFailure);
-  if (settings.membersFile !== undefined) first.onClose = repeatEvery(clock, ETCD_MEMBERS_REREAD_MS, follow);
+  const first = new Endpoints(urls.map(endpointAt), clock, log, options.watchProbeMs);
+  first.onClose = followMembersFile(settings, clock, (now) => first.replace(now, endpointAt));
   return { first, endpointAt, prefix, clock };
 }
 

@@ -11,8 +11,10 @@ import { ClusterError } from '../../frontend/s3/api/partition.js';
 import {
   ETCD_GRACE_MS,
   ETCD_RETRY_PAUSE_MS,
+  ETCD_STEADY_MS,
   ETCD_SUSPECT_MS,
   ETCD_UNREACHABLE_MS,
+  ETCD_WATCH_CHECK_MS,
   ETCD_WATCH_PROBE_MS,
 } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
@@ -30,18 +32,36 @@ export class Endpoints {
   #watches = 0;
   #stopMonitoring: Cancel | undefined;
   #closed = false;
+  #answeredMs = -Infinity;
+  #disturbedMs: number;
 
-  constructor(all: readonly Endpoint[], clock: Clock, log: Log | undefined) {
+  constructor(
+    all: readonly Endpoint[],
+    clock: Clock,
+    log: Log | undefined,
+    private readonly watchProbeMs = ETCD_WATCH_PROBE_MS,
+  ) {
     const [first] = all;
     assert(first !== undefined, 'etcd has an endpoint');
     this.all = all;
     this.#current = first;
     this.#clock = clock;
     this.#log = log;
+    this.#disturbedMs = clock.monotonicMs();
   }
 
   get closed(): boolean {
     return this.#closed;
+  }
+
+  /** See `KeyValueStore.isSteady`. */
+  get isSteady(): boolean {
+    return this.#watches > 0 && this.#clock.monotonicMs() - this.#disturbedMs >= ETCD_STEADY_MS;
+  }
+
+  /** Notes that a request or a watch has failed. */
+  disturb(): void {
+    this.#disturbedMs = this.#clock.monotonicMs();
   }
 
   /** Takes a new list of members, and keeps the connections to those that stay. */
@@ -64,13 +84,16 @@ export class Endpoints {
   async run<T>(repeatable: boolean, attempt: (endpoint: Endpoint, earlier: number) => Promise<T>): Promise<T> {
     const failures = new Map<Endpoint, EtcdFailure>();
     const startMs = this.#clock.monotonicMs();
-    const stopChecking = this.#monitor(ETCD_SUSPECT_MS);
+    const stopChecking = repeatEvery(this.#clock, ETCD_SUSPECT_MS, () => this.#checkOnce());
     try {
       for (let earlier = 0, round = 1; ; round++) {
         const endpoint = this.#current;
         try {
-          return await attempt(endpoint, earlier);
+          const result = await attempt(endpoint, earlier);
+          this.#answeredMs = this.#clock.monotonicMs();
+          return result;
         } catch (thrown) {
+          this.disturb();
           const failure = etcdFailure(endpoint.url, thrown);
           const concernsOneMember = failure.code === 'ENOTCONN' || failure instanceof HandshakeFailure;
           if (!concernsOneMember) throw failure;
@@ -94,22 +117,25 @@ export class Endpoints {
     }
   }
 
-  /** Probes the current member until the returned function is called. All watches share these probes. */
+  /** Probes a quiet member until the returned function is called. All watches share these probes. */
   monitorWatch(): Cancel {
     this.#watches++;
-    if (this.#watches === 1) this.#stopMonitoring = this.#monitor(ETCD_WATCH_PROBE_MS);
+    if (this.#watches === 1) {
+      this.#stopMonitoring = repeatEvery(this.#clock, ETCD_WATCH_CHECK_MS, () => {
+        const isDue = this.#clock.monotonicMs() - this.#answeredMs >= this.watchProbeMs;
+        return isDue ? this.#checkOnce() : undefined;
+      });
+    }
     return () => {
       this.#watches--;
       if (this.#watches === 0) this.#stopMonitoring?.();
     };
   }
 
-  #monitor(intervalMs: number): () => void {
-    return repeatEvery(this.#clock, intervalMs, () => {
-      if (this.#closed) return undefined;
-      this.#checking ??= this.#check().finally(() => (this.#checking = undefined));
-      return this.#checking;
-    });
+  #checkOnce(): Promise<void> | undefined {
+    if (this.#closed) return undefined;
+    this.#checking ??= this.#check().finally(() => (this.#checking = undefined));
+    return this.#checking;
   }
 
   close(): void {
@@ -125,14 +151,21 @@ export class Endpoints {
       .probe()
       .then(
         () => true,
-        (thrown: unknown) => etcdFailure(suspect.url, thrown).code !== 'ENOTCONN',
+        (thrown: unknown) => {
+          this.disturb();
+          return etcdFailure(suspect.url, thrown).code !== 'ENOTCONN';
+        },
       )
       .finally(() => (probe.ended = true));
     const others = this.all.filter((endpoint) => endpoint !== suspect);
     let other: Endpoint | undefined;
     // The others fail their probes during an election, so they are asked repeatedly.
     for (;;) {
-      if (await this.#within(ETCD_GRACE_MS, answered)) return;
+      if (await this.#within(ETCD_GRACE_MS, answered)) {
+        this.#answeredMs = this.#clock.monotonicMs();
+        return;
+      }
+      this.disturb();
       if (other !== undefined) break;
       const last = probe.ended;
       other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(

@@ -17,6 +17,9 @@ export interface MemberSpace {
 }
 
 export class EtcdAdmin {
+  /** The connections for the regular questions to single members, by URL. */
+  readonly #kept = new Map<string, Endpoint>();
+
   private constructor(private readonly opened: Awaited<ReturnType<typeof openEndpoints>>) {}
 
   static async connect(settings: EtcdSettings, clusterName: string): Promise<EtcdAdmin> {
@@ -25,6 +28,7 @@ export class EtcdAdmin {
 
   close(): void {
     this.opened.first.close();
+    for (const endpoint of this.#kept.values()) endpoint.close();
   }
 
   /** A member answers this from its own state, so a linearizable read comes first. */
@@ -59,7 +63,7 @@ export class EtcdAdmin {
   isHealthy(member: Member): Promise<boolean> {
     return member.name === ''
       ? Promise.resolve(false)
-      : this.#at(member, (own) => own.probe().then(() => true, orElse(false)));
+      : this.#ask(member, (own) => own.probe()).then(() => true, orElse(false));
   }
 
   /** Lets `successor` lead if `member` does, so that the member can pause or leave without an election. */
@@ -71,9 +75,9 @@ export class EtcdAdmin {
   }
 
   space(member: Member): Promise<MemberSpace> {
-    return this.#at(member, async (own) => {
-      const { dbSize, dbSizeInUse } = await own.call('Maintenance/Status', {}, ETCD_PROBE_MS);
-      const { alarms } = await own.call('Maintenance/Alarm', {}, ETCD_PROBE_MS);
+    return this.#ask(member, async (own) => {
+      const { dbSize, dbSizeInUse, errors } = await own.call('Maintenance/Status', {}, ETCD_PROBE_MS);
+      const { alarms } = errors.length === 0 ? { alarms: [] } : await own.call('Maintenance/Alarm', {}, ETCD_PROBE_MS);
       const isFull = alarms.some(({ memberId, alarm }) => memberId === member.id && alarm === 'NOSPACE');
       return { fileBytes: Number(dbSize), usedBytes: Number(dbSizeInUse), isFull };
     });
@@ -106,6 +110,18 @@ export class EtcdAdmin {
   async #change(method: Method, request: object): Promise<void> {
     const endpoint = await this.opened.first.run(true, (each) => each.probe().then(() => each));
     await endpoint.call(method, request, ETCD_CALL_MS);
+  }
+
+  /** Works like `#at`, but keeps the connection until it fails. */
+  async #ask<T>({ clientUrls: [url = ''] }: Member, use: (own: Endpoint) => Promise<T>): Promise<T> {
+    const own = this.#kept.get(url) ?? this.opened.endpointAt(url);
+    this.#kept.set(url, own);
+    try {
+      return await use(own);
+    } catch (thrown) {
+      own.reset('another request has failed');
+      throw thrown;
+    }
   }
 
   async #at<T>({ clientUrls: [url = ''] }: Member, use: (own: Endpoint) => Promise<T>): Promise<T> {

@@ -41,6 +41,10 @@ export class EtcdStore implements KeyValueStore {
     this.#clock = clock;
   }
 
+  get isSteady(): boolean {
+    return this.#endpoints.isSteady;
+  }
+
   async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
     if (!operations.every((operation) => 'get' in operation)) return this.#transact(conditions, operations, false);
     try {
@@ -109,6 +113,7 @@ export class EtcdStore implements KeyValueStore {
             if (ended()) return;
           }
         } catch (thrown) {
+          if (!ended()) this.#endpoints.disturb();
           if (!isErrno(thrown, 'ENOTCONN')) throw thrown;
           if (!ended()) await this.#clock.sleep(ETCD_RETRY_PAUSE_MS);
         }
@@ -191,6 +196,11 @@ export class EtcdStore implements KeyValueStore {
         throw new OperatingError('ESTALE', `etcd has discarded its history at revision ${from}`);
       }
       if (response.canceled) throw etcdFailure(endpoint.url, response.cancelReason || 'the watch was cancelled');
+      // A restored etcd would stay silent until it has reached that revision again. A proxy may send none.
+      const revision = Number(response.header?.revision ?? 0);
+      if (response.created && revision > 0 && revision < from - 1) {
+        throw new OperatingError('ESTALE', `etcd has gone back to revision ${revision}`);
+      }
       const changes = response.events
         .map(({ type, kv }) => ({ ...this.#toStoredValue(kv), deleted: type === 'DELETE' }))
         .filter(({ modRevision }) => modRevision >= from);
@@ -251,6 +261,12 @@ function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | un
   });
 }
 
+/** Every member writes this request to its disk, so it is sent only if the status hints at an alarm. */
+async function alarmsOf(endpoint: Endpoint): Promise<string[]> {
+  const { alarms } = await endpoint.call('Maintenance/Alarm', {}, ETCD_PROBE_MS).catch(orElse({ alarms: [] }));
+  return [...new Set(alarms.map(({ alarm }) => String(alarm)))];
+}
+
 async function statusOf(endpoint: Endpoint): Promise<EndpointStatus> {
   const unknown = { url: endpoint.url, version: null, leader: null, databaseBytes: null, alarms: [] };
   try {
@@ -258,20 +274,19 @@ async function statusOf(endpoint: Endpoint): Promise<EndpointStatus> {
   } catch (thrown) {
     return { ...unknown, error: etcdFailure(endpoint.url, thrown).reason };
   }
-  const { alarms: raised } = await endpoint.call('Maintenance/Alarm', {}, ETCD_PROBE_MS).catch(orElse({ alarms: [] }));
-  const alarms = [...new Set(raised.map(({ alarm }) => String(alarm)))];
   try {
-    const { version, leader, header, dbSize } = await endpoint.call('Maintenance/Status', {}, ETCD_PROBE_MS);
+    const { version, leader, header, dbSize, errors } = await endpoint.call('Maintenance/Status', {}, ETCD_PROBE_MS);
     return {
       url: endpoint.url,
       error: null,
       version,
       leader: leader === header.memberId,
       databaseBytes: Number(dbSize),
-      alarms,
+      alarms: errors.length === 0 ? [] : await alarmsOf(endpoint),
     };
   } catch (thrown) {
     // Some releases of etcd give these details only to the root user.
+    const alarms = await alarmsOf(endpoint);
     return { ...unknown, alarms, error: isErrno(thrown, 'EACCES') ? null : asOperatingError(thrown).message };
   }
 }

@@ -6,6 +6,7 @@ import { ClusterError } from '../../frontend/s3/api/partition.js';
 import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';
 import { leaderKey } from '../api/keys.js';
 import type { Leadership } from '../api/leadership.js';
+import { RegularRead } from '../api/regular-read.js';
 import { LEADERSHIP_CONFIRM_MS } from '../limits.js';
 
 export interface LeadershipOptions {
@@ -34,7 +35,10 @@ class FencedLeadership implements Leadership {
     this.#kv = kv;
     this.#guard = guard ?? { key: leaderKey(partition), createRevision: revision };
     this.lost = new Promise((resolve) => (this.#announce = resolve));
-    this.#stopConfirming = repeatEvery(clock, LEADERSHIP_CONFIRM_MS, () => this.confirm().catch(ignoreFailure));
+    const regular = new RegularRead(kv, clock);
+    this.#stopConfirming = repeatEvery(clock, LEADERSHIP_CONFIRM_MS, () =>
+      regular.ifDue(() => this.confirm()).catch(ignoreFailure),
+    );
   }
 
   async transact(operations: readonly Operation[], conditions: readonly Condition[] = []): Promise<Outcome> {
@@ -77,7 +81,10 @@ class FencedLeadership implements Leadership {
   }
 }
 
-/** The leadership confirms itself regularly until it is lost or closed. That alone does not keep the process alive. */
+/**
+ * The leadership confirms itself regularly until it is lost or closed. That alone does not keep the process alive. A
+ * caller that watches etcd should confirm it when the registry changes.
+ */
 export function fencedLeadership(options: LeadershipOptions): Leadership & { close(): void } {
   return new FencedLeadership(options);
 }

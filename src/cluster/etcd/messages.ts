@@ -24,7 +24,10 @@ const MESSAGES = `syntax = "proto3";
   message NewWatch { bytes key = 1; bytes end = 2; int64 startRevision = 3; }
   message Event { enum Type { PUT = 0; DELETE = 1; } Type type = 1; KeyValue kv = 2; }
   message WatchRequest { NewWatch create = 1; }
-  message WatchResponse { bool canceled = 4; int64 compactRevision = 5; string cancelReason = 6; repeated Event events = 11; }
+  message WatchResponse {
+    Header header = 1; bool created = 3; bool canceled = 4; int64 compactRevision = 5; string cancelReason = 6;
+    repeated Event events = 11;
+  }
   message LeaseGrantRequest { int64 ttl = 1; }
   message LeaseGrantResponse { int64 id = 2; int64 ttl = 3; }
   message LeaseKeepAliveRequest { int64 id = 1; }
@@ -37,7 +40,10 @@ const MESSAGES = `syntax = "proto3";
   message AlarmRequest { enum Action { GET = 0; DEACTIVATE = 2; } Action action = 1; uint64 memberId = 2; Raised.Type alarm = 3; }
   message AlarmResponse { repeated Raised alarms = 2; }
   message StatusRequest {}
-  message StatusResponse { Header header = 1; string version = 2; int64 dbSize = 3; uint64 leader = 4; int64 dbSizeInUse = 9; }
+  message StatusResponse {
+    Header header = 1; string version = 2; int64 dbSize = 3; uint64 leader = 4; repeated string errors = 8;
+    int64 dbSizeInUse = 9;
+  }
   message DefragmentRequest {}
   message DefragmentResponse {}
   message MoveLeaderRequest { uint64 target = 1; }
@@ -50,8 +56,8 @@ const MESSAGES = `syntax = "proto3";
   message MemberPromoteRequest { uint64 id = 1; }
   message MemberPromoteResponse {}
   message MemberUpdateRequest { uint64 id = 1; repeated string peerUrls = 2; }
-message MemberUpdateResponse {}
-message MemberRemoveRequest { uint64 id = 1; }
+  message MemberUpdateResponse {}
+  message MemberRemoveRequest { uint64 id = 1; }
   message MemberRemoveResponse {}
   message AuthenticateRequest { string name = 1; string password = 2; }
   message AuthenticateResponse { string token = 2; }`;
@@ -77,6 +83,8 @@ export interface Responses {
   'KV/Txn': { header: { revision: string }; succeeded: boolean; responses: { range: { kvs: KeyValue[] } | null }[] };
   'KV/Compact': object;
   'Watch/Watch': {
+    header: { revision: string } | null;
+    created: boolean;
     canceled: boolean;
     compactRevision: string;
     cancelReason: string;
@@ -93,6 +101,8 @@ export interface Responses {
     dbSize: string;
     dbSizeInUse: string;
     leader: string;
+    /** They include the alarms of all members. */
+    errors: string[];
   };
   'Maintenance/Defragment': object;
   'Maintenance/MoveLeader': object;

@@ -97,6 +97,10 @@ class LogEtcdClients implements LogEtcds {
     private readonly clock: Clock,
   ) {}
 
+  get areUnused(): boolean {
+    return this.#connections.size === 0;
+  }
+
   of(partition: number): Awaitable<KeyValueStore | undefined> {
     return this.#homes.has(partition)
       ? this.#homes.get(partition)
@@ -154,9 +158,18 @@ class LogEtcdClients implements LogEtcds {
 export class RoutedStore extends ForwardingStore {
   readonly logEtcds: LogEtcdClients;
 
-  constructor(first: KeyValueStore, connect: LogEtcds['connect'], clock: Clock) {
+  constructor(
+    private readonly first: KeyValueStore,
+    connect: LogEtcds['connect'],
+    clock: Clock,
+  ) {
     super(() => first);
     this.logEtcds = new LogEtcdClients(first, connect, clock);
+  }
+
+  /** No watch may be running in a further etcd. */
+  get isSteady(): boolean {
+    return this.first.isSteady === true && this.logEtcds.areUnused;
   }
 
   override async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {

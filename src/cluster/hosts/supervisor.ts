@@ -11,7 +11,8 @@ import { requestStatus } from '../../admin/client/pool-status.js';
 import { smartWarnings } from '../../admin/monitoring/events/conditions.js';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { within } from '../../base/async/waiting.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import { Condition, within } from '../../base/async/waiting.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
@@ -19,10 +20,11 @@ import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { backoffMs, steady } from '../../base/tasks/backoff.js';
 import { Task } from '../../base/tasks/task.js';
-import type { Lease } from '../api/key-value.js';
-import { HOST_STATES_PREFIX } from '../api/keys.js';
+import { type Lease, prefixEnd } from '../api/key-value.js';
+import { HOST_STATES_PREFIX, HOSTS_PREFIX } from '../api/keys.js';
 import { partitionName, storePool } from '../../pool/config/partition-name.js';
-import type { HostList, HostState } from '../registry/hosts.js';
+import { RegularRead, watchKeys } from '../api/regular-read.js';
+import { activeHosts, type HostList, type HostState } from '../registry/hosts.js';
 import { encodeRecord } from '../registry/records.js';
 import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.js';
 import { ensureFolder } from '../../pool/config/folders.js';
@@ -51,8 +53,10 @@ import {
 } from './machine/host.js';
 import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile, type StoredKey } from './machine/keys.js';
 import {
+  FILES_CHECK_MS,
   HEALTHY_STORE_MS,
   HOST_LEASE_SECONDS,
+  HOST_RENEWAL_MS,
   KEY_CHECK_MS,
   LOSS_CHECK_MS,
   MEMBER_CHECK_MS,
@@ -65,7 +69,7 @@ import {
 } from './machine/limits.js';
 import { applyMoves, followMoves, type Move, pendingMoves, writeMoves } from './moves.js';
 import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './machine/pools.js';
-import { pidFile } from './machine/processes.js';
+import { findProcess, mayBeRunning, pidFile } from './machine/processes.js';
 import { restoreZone } from './set-up.js';
 
 /** Stops the services in the order in which they need each other. */
@@ -115,6 +119,12 @@ class Supervisor {
   readonly #scrubbed = new Map<string, { readonly loss: string; readonly runs: number; readonly againMs: number }>();
   #lastAnswer: { readonly status: StatusReport | undefined; readonly atMs: number } | undefined;
   #reported = { text: '', atMs: 0 };
+  #certificateCheckedMs = -Infinity;
+  #etcd: { readonly pid: number | undefined; readonly checkedMs: number } = { pid: undefined, checkedMs: -Infinity };
+  readonly #hostsRead: RegularRead;
+  readonly #renewal: RegularRead;
+  /** Every active host was running when the list was last read. */
+  #areAllRunning = false;
 
   constructor(
     private readonly host: Host,
@@ -124,6 +134,8 @@ class Supervisor {
     private readonly storedKey: StoredKey,
     private readonly log: Log,
   ) {
+    this.#hostsRead = new RegularRead(connection.kv, systemClock);
+    this.#renewal = new RegularRead(connection.kv, systemClock, HOST_RENEWAL_MS);
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
       new Task(
         { name: what, what, effect: 'writes', everyMs, retry: steady(ROUND_MS), step },
@@ -132,9 +144,9 @@ class Supervisor {
     this.tasks = [
       task('keeping the certificates', () => this.#keepCertificates()),
       task('running etcd', () => this.#etcdStarts.enqueue(() => this.#runEtcd())),
-      task('following the list of hosts', () => this.#followHosts()),
+      task('following the list of hosts', () => this.#hostsRead.ifDue(() => this.#followHosts())),
       task('checking the member of etcd', () => checkMember(connection), MEMBER_CHECK_MS),
-      task('replacing a dead member of etcd', () => releaseDeadMember(connection, log), MEMBER_CHECK_MS),
+      task('replacing a dead member of etcd', () => this.#releaseDeadMember(), MEMBER_CHECK_MS),
       task('checking the release of etcd', () => this.#checkRelease(), RELEASE_CHECK_MS),
       task('freeing the shards of removed hosts', () => this.#freeRemoved(), LOSS_CHECK_MS),
       task('checking the key for the next boot', () => this.#checkStoredKey(), KEY_CHECK_MS),
@@ -150,6 +162,17 @@ class Supervisor {
     return this.list?.hosts.find(({ id }) => id === this.host.id)?.state;
   }
 
+  /** Starts the tasks. @param signal ends the watch of the hosts */
+  start(signal: AbortSignal): void {
+    const keys = { start: HOSTS_PREFIX, end: prefixEnd(HOSTS_PREFIX) };
+    void watchKeys({ kv: this.connection.kv, clock: systemClock, ...keys, signal }, () => this.#hostsRead.expire());
+    for (const task of this.tasks) task.start(0);
+  }
+
+  async #releaseDeadMember(): Promise<void> {
+    if (!this.#areAllRunning) await releaseDeadMember(this.connection, this.log);
+  }
+
   async #keepCertificates(): Promise<void> {
     const { host, list } = this;
     const nowMs = systemClock.now().seconds * 1000;
@@ -161,16 +184,22 @@ class Supervisor {
       this.#revokedVersion = version;
     }
 
+    if (systemClock.monotonicMs() - this.#certificateCheckedMs < FILES_CHECK_MS) return;
     const wasRenewed = await ensureCertificate(host, nowMs);
     if (wasRenewed) {
       this.log('info', "the host's certificate was renewed");
       this.admission?.setSecureContext(await keyPairOf(host));
     }
     this.admission ??= await serveAdmission(host, this.log);
+    this.#certificateCheckedMs = systemClock.monotonicMs();
   }
 
   /** Once the founder has seen a list, an empty directory means lost data, and not a new cluster. */
   async #runEtcd(): Promise<void> {
+    const { pid, checkedMs } = this.#etcd;
+    const isRecent = systemClock.monotonicMs() - checkedMs < FILES_CHECK_MS;
+    if (isRecent && this.connection.kv.isSteady === true && pid !== undefined && mayBeRunning(pid)) return;
+
     if (await hasEtcdData(this.host)) {
       const needsProxy = this.moves.some(({ id }) => id !== this.host.id);
       if (needsProxy && this.proxy === undefined) {
@@ -182,15 +211,20 @@ class Supervisor {
     } else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) {
       await ensureEtcd(this.host, this.log);
     }
+    this.#etcd = { pid: await findProcess(this.host, 'etcd'), checkedMs: systemClock.monotonicMs() };
+    if (this.#etcd.pid !== pid) this.#hostsRead.expire();
   }
 
   async #followHosts(): Promise<void> {
     const { hosts, left } = await followMoves(this.connection, this.moves);
     this.#isAnnounced = true;
     this.list = hosts.list;
+    this.#areAllRunning = activeHosts(hosts.list).every(({ id }) => hosts.states.has(id));
     await rememberHosts(this.host, hosts.list);
     if (this.state === 'removed') return;
-    await followMembers(this.connection, hosts, this.log);
+    const isSettled = await followMembers(this.connection, hosts, this.log);
+    // No watch reports a change of the members.
+    if (!isSettled || this.moves.length > 0) this.#hostsRead.expire();
     if (left.length === this.moves.length) return;
     if (left.length === 0 && this.proxy !== undefined) {
       await this.connection.exclusively(() => this.#endProxy()).catch(ignoreCodes('EBUSY'));
@@ -377,14 +411,17 @@ class Supervisor {
     return { obeys, cannotVote: this.#cannotVote, health: status?.health ?? 'unknown', disks, problems };
   }
 
+  async #keepLease(): Promise<void> {
+    const renewed = await this.lease?.renew();
+    if (renewed === true) return;
+    this.lease = await this.connection.kv.grantLease(HOST_LEASE_SECONDS);
+    this.#reported.text = '';
+  }
+
   async #report(): Promise<void> {
     const { host, connection } = this;
     if (this.state === undefined || !this.#isAnnounced) return;
-    const renewed = await this.lease?.renew();
-    if (renewed !== true) {
-      this.lease = await connection.kv.grantLease(HOST_LEASE_SECONDS);
-      this.#reported.text = '';
-    }
+    await this.#renewal.ifDue(() => this.#keepLease());
 
     const status = await this.#storeStatus();
     if (status !== undefined) this.#loss = lastingLoss(status);
@@ -413,8 +450,14 @@ export async function superviseHost(
 ): Promise<void> {
   let stopping = false;
   let startsPools = false;
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, () => (stopping = true));
-  process.on('SIGUSR2', () => (startsPools = true));
+  const changed = new Condition();
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGUSR2']) {
+    process.on(signal, () => {
+      if (signal === 'SIGUSR2') startsPools = true;
+      else stopping = true;
+      changed.notify();
+    });
+  }
 
   const lock = await takeLocalLock(stored.folders, `${stored.cluster}.host`, 'node');
   await ensureFolder(stored.folders.run, true);
@@ -425,18 +468,20 @@ export async function superviseHost(
   const supervisor = new Supervisor(host, connection, await knownHosts(host), moves, storedKey, log);
   const keyServer = await receiveKeys(host, (keys) => (supervisor.keys = keys));
   await writeFile(pidFile(host, 'host'), `${process.pid}\n`);
-  if (supervisor.state !== 'removed') {
-    for (const task of supervisor.tasks) task.start(0);
-  }
+  const ending = new AbortController();
+  if (supervisor.state !== 'removed') supervisor.start(ending.signal);
   await ready();
 
+  const stopLooking = repeatEvery(systemClock, ROUND_MS, () => changed.notify());
   while (!stopping && supervisor.state !== 'removed') {
-    await systemClock.sleep(ROUND_MS / 10);
+    await changed.wait();
     if (startsPools) supervisor.started.clear();
     startsPools = false;
   }
 
   log('info', stopping ? 'stopping' : 'stopping: this host has been removed from the cluster');
+  stopLooking();
+  ending.abort();
   await allSettled(supervisor.tasks.map((task) => task.stop()));
   supervisor.admission?.close().closeAllConnections();
   const revoking = supervisor.lease?.revoke().catch(ignoreFailure);

@@ -17,6 +17,7 @@ import type {
   VoterStatus,
 } from '../../metadata/quorum/api/quorum-log.js';
 import type { LogPoint } from '../../metadata/quorum/api/state-machine.js';
+import { RegularRead } from '../api/regular-read.js';
 import { Appender, type AppenderOptions, type LedLog } from './appender.js';
 import { catchUp } from './catch-up.js';
 import { readCheckpoint } from './checkpoint-record.js';
@@ -63,9 +64,10 @@ class EtcdLog implements QuorumLog, ExternalLog {
     this.#checkpointer = checkpointer;
     this.#witness = witness;
     this.#openedFull = appender.durablePosition < appender.point.position ? appender.failure : undefined;
+    const regular = new RegularRead(options.kv, options.clock);
     // A rollback halts the cluster, which ends the leadership.
     this.#stopChecking = repeatEvery(options.clock, ROLLBACK_CHECK_MS, () =>
-      readCheckedLog(options).then(() => undefined, ignoreFailure),
+      regular.ifDue(() => readCheckedLog(options)).catch(ignoreFailure),
     );
     if (this.#openedFull === undefined) checkpointer.start();
     else options.whenFull?.opened(this.#openedFull);

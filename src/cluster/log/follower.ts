@@ -2,9 +2,11 @@
  * Keeps a working replica up to date with a log that another node leads. It retries after every failure until it is
  * stopped.
  */
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
+import { STEADY_READ_MS } from '../limits.js';
 import { applyBatch, catchUp, type CatchUpOptions } from './catch-up.js';
 import { batchPrefix } from './layout.js';
 import { FOLLOW_CHECK_MS, FOLLOW_BACKOFF } from './limits.js';
@@ -95,26 +97,39 @@ export class Follower {
     this.#caughtUp = true;
     this.#failure = undefined;
     const prefix = batchPrefix(options.partition);
-    await this.#atMost(FOLLOW_CHECK_MS, async (ended) => {
-      for await (const changes of this.#options.kv.watch(prefix, prefixEnd(prefix), revision + 1, ended)) {
+    const { kv, clock } = this.#options;
+    const dueMs = clock.monotonicMs() + STEADY_READ_MS;
+    const mayContinue = (): boolean => kv.isSteady === true && this.caughtUp && clock.monotonicMs() < dueMs;
+    const applyChanges = async (ended: AbortSignal): Promise<void> => {
+      for await (const changes of kv.watch(prefix, prefixEnd(prefix), revision + 1, ended)) {
         for (const change of changes) {
           if (ended.aborted || (!change.deleted && !(await applyBatch(options, change)))) return;
         }
       }
-    }).catch((thrown: unknown) => {
+    };
+    await this.#atMost(FOLLOW_CHECK_MS, applyChanges, mayContinue).catch((thrown: unknown) => {
       // The history was compacted, and the next round reads the log itself.
       if (!isErrno(thrown, 'ESTALE')) throw thrown;
     });
   }
 
-  /** Runs work whose signal aborts after a time, or when the follower stops. */
-  async #atMost(limitMs: number, work: (ended: AbortSignal) => Promise<unknown>): Promise<void> {
+  /**
+   * Runs work whose signal aborts after a time, or when the follower stops.
+   * @param mayContinue grants that time again
+   */
+  async #atMost(
+    limitMs: number,
+    work: (ended: AbortSignal) => Promise<unknown>,
+    mayContinue = (): boolean => false,
+  ): Promise<void> {
     if (this.#stopped) return;
     const ending = new AbortController();
     const end = (): void => {
       ending.abort();
     };
-    const cancel = this.#options.clock.after(limitMs, end);
+    const cancel = repeatEvery(this.#options.clock, limitMs, () => {
+      if (!mayContinue()) end();
+    });
     this.#stopping.signal.addEventListener('abort', end);
     try {
       await work(ending.signal);

@@ -92,7 +92,7 @@ export const compareStored = (a: StoredPoint, b: StoredPoint): number => compare
 
 /** Identifies a log, and gives access to it. */
 export interface LogSource {
-  readonly kv: Pick<KeyValueStore, 'transact' | 'logEtcds'>;
+  readonly kv: Pick<KeyValueStore, 'transact' | 'logEtcds' | 'isSteady'>;
   readonly partition: number;
   readonly poolId: string;
 }

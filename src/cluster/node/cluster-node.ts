@@ -8,7 +8,10 @@ import { rm } from 'node:fs/promises';
 import { withoutReach } from '../../admin/api/reach.js';
 import { RECEIVERS_MAX } from '../../admin/monitoring/alerts/limits.js';
 import { send } from '../../admin/monitoring/alerts/send.js';
+import type { NodeAddress } from '../api/cluster-view.js';
 import { OUTAGE_CHECK_MS } from '../limits.js';
+import { Heartbeats } from '../peers/heartbeats.js';
+import { renewalMs } from '../registry/node-session.js';
 import { OutageAlert } from './outage-alert.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
@@ -75,6 +78,8 @@ import { STORE_SERVICE, storeSocket, WholeClusterService } from './whole/whole-c
 
 /** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
 const MEMBER_CHECK_MS = 500;
+/** How often it looks whether its system disk takes writes. */
+const DISK_CHECK_MS = 2000;
 /** How often it copies the partitions' lists of stores to its pool definitions. */
 const DEFINITIONS_MS = 30_000;
 /**
@@ -197,6 +202,7 @@ export class ClusterNode {
       socketOf,
       log,
       clock: systemClock,
+      heartbeatMs: renewalMs(view.registry.config.leaseSeconds),
       get secret() {
         return view.secret;
       },
@@ -244,8 +250,11 @@ export class ClusterNode {
     await this.#takeRoles(kv, view, await packageVersion());
 
     const placer = new ReplicaPlacer(kv, systemClock, self);
+    const heartbeats = new Heartbeats(peers, 1000 * view.registry.config.leaseSeconds);
+    const silenceMs = (node: NodeAddress): number | undefined => heartbeats.silenceMs(node);
     this.#closers.push(
-      watchForDeadLeaders({ kv, view, self, clock: systemClock, log }),
+      () => heartbeats.close(),
+      watchForDeadLeaders({ kv, view, self, silenceMs, clock: systemClock, log }),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () =>
         placer.update(view.failure ? undefined : view.registry).catch(ignoreFailure),
       ),
@@ -328,7 +337,7 @@ export class ClusterNode {
     const { cluster, keys, log } = this.#options;
     const self = cluster.node.name;
     const disk = new SystemDisk(this.#options.folders.state);
-    this.#closers.push(repeatEvery(systemClock, MEMBER_CHECK_MS, () => disk.check()));
+    this.#closers.push(repeatEvery(systemClock, DISK_CHECK_MS, () => disk.check()));
 
     const presence = new Presence({
       kv,
@@ -337,7 +346,10 @@ export class ClusterNode {
       describe: () => this.#aliveRecord(view, disk, version),
       log,
     });
-    this.#closers.push(() => presence.close());
+    this.#closers.push(
+      () => presence.close(),
+      view.onChange(() => presence.expectChanges()),
+    );
     view.ownObstacle = (partition) => presence.failure ?? this.#roles[partition]?.obstacle;
 
     // A daemon that is starting should have the processors to itself.
@@ -348,6 +360,7 @@ export class ClusterNode {
     const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
     this.#closers.push(() => standby.close());
     this.#closers.push(async () => {
+      presence.expectChanges();
       await Promise.all(this.#roles.map((role) => role.stop()));
     });
 

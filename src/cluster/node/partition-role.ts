@@ -9,6 +9,8 @@
  * It deletes the replica once others have relieved it. While the cluster is halted, the node neither follows nor leads,
  * and saves its replica to the stores.
  */
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import { Condition } from '../../base/async/waiting.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
@@ -21,6 +23,8 @@ import type { Replica } from './replica.js';
 import type { Standby } from './standby.js';
 
 const STEP_MS = 100;
+/** While nothing is about to change, a role wakes when the registry changes, and otherwise this often. */
+const IDLE_STEP_MS = 1000;
 /**
  * How long a node leaves a partition without a leader to the node that the plan names. That node may have died just
  * now.
@@ -68,6 +72,7 @@ interface Term {
 export class PartitionRole {
   readonly #options: RoleOptions;
   readonly #running: Promise<void>;
+  readonly #changed = new Condition();
   #stopping = false;
   #leads = false;
   #serves = false;
@@ -131,6 +136,7 @@ export class PartitionRole {
   /** Hands the partition over if this node leads it, and stops following it. */
   stop(): Promise<void> {
     this.#stopping = true;
+    this.#changed.notify();
     return this.#running;
   }
 
@@ -162,12 +168,19 @@ export class PartitionRole {
 
   async #run(): Promise<void> {
     const { replica, view } = this.#options;
+    const wake = (): void => this.#changed.notify();
+    const cancels = [view.onChange(wake), repeatEvery(systemClock, IDLE_STEP_MS, wake)];
     while (!this.#stopping) {
       if (view.halted) await this.#halt();
       else if (!replica.exists) await this.#awaitNeed();
       else if (this.#isUnneeded) await this.#deleteReplica();
       else await this.#followAndLead();
     }
+    for (const cancel of cancels) cancel();
+  }
+
+  #pause(isIdle: boolean): Promise<void> {
+    return isIdle && !this.#stopping ? this.#changed.wait() : systemClock.sleep(STEP_MS);
   }
 
   async #followAndLead(): Promise<void> {
@@ -189,7 +202,7 @@ export class PartitionRole {
       const isVacant = !view.isTaken(partition) && view.failure === undefined;
       vacantMs = isVacant ? vacantMs + STEP_MS : 0;
       if (this.#isHolder || this.#shouldStandIn(vacantMs)) return this.#followAndLead();
-      await systemClock.sleep(STEP_MS);
+      await this.#pause(!isVacant);
     }
   }
 
@@ -246,7 +259,7 @@ export class PartitionRole {
           if (typeof outcome === 'number') return { session, revision: outcome };
         }
       }
-      await systemClock.sleep(STEP_MS);
+      await this.#pause(leader !== undefined && leader.node !== self);
     }
     return undefined;
   }
@@ -298,6 +311,7 @@ export class PartitionRole {
     const failure = await daemon.ended;
     this.#serves = false;
     over.abort();
+    this.#changed.notify();
     session.ended.removeEventListener('abort', kill);
     await supervising;
     if (daemon.reopens) return this.#stopping ? undefined : this.#runDaemon({ session, revision });
@@ -333,7 +347,7 @@ export class PartitionRole {
         daemon.stop();
         return;
       }
-      await systemClock.sleep(STEP_MS);
+      await this.#pause(this.#serves && published && unwantedMs === 0);
     }
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Keeps a node known to the others as running. It begins a new session whenever the lease of the last one has ended.
  */
-import { systemClock } from '../../base/async/clock.js';
+import { type Cancel, systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -10,6 +10,9 @@ import { NodeSession } from '../registry/node-session.js';
 import type { AliveRecord } from '../registry/records.js';
 
 const ROUND_MS = 200;
+/** Replaces that once nothing has changed for a while. */
+const IDLE_ROUND_MS = 1000;
+const ALERT_MS = 10_000;
 
 export interface PresenceOptions {
   readonly kv: KeyValueStore;
@@ -22,17 +25,33 @@ export interface PresenceOptions {
 
 export class Presence {
   readonly #options: PresenceOptions;
-  readonly #cancel: () => void;
+  #cancel: Cancel | undefined;
+  #closed = false;
+  #alertedMs = -Infinity;
   #session: NodeSession | undefined;
   #round: Promise<void> | undefined;
   #failure: OperatingError | undefined;
 
   constructor(options: PresenceOptions) {
     this.#options = options;
-    this.#cancel = repeatEvery(systemClock, ROUND_MS, () => {
-      this.#round = this.#announce();
+    this.expectChanges();
+  }
+
+  /** Makes the rounds frequent for a while. */
+  expectChanges(): void {
+    const wasIdle = this.#isIdle;
+    this.#alertedMs = systemClock.monotonicMs();
+    if (!wasIdle || this.#closed) return;
+    this.#cancel?.();
+    const pauseMs = (): number => (this.#isIdle ? IDLE_ROUND_MS : ROUND_MS);
+    this.#cancel = repeatEvery(systemClock, pauseMs, () => {
+      this.#round ??= this.#announce().finally(() => (this.#round = undefined));
       return this.#round;
     });
+  }
+
+  get #isIdle(): boolean {
+    return systemClock.monotonicMs() - this.#alertedMs >= ALERT_MS && this.#failure === undefined;
   }
 
   /** Undefined while the node has no lease. */
@@ -46,7 +65,8 @@ export class Presence {
   }
 
   async close(): Promise<void> {
-    this.#cancel();
+    this.#closed = true;
+    this.#cancel?.();
     await this.#round;
     await this.#session?.close();
   }

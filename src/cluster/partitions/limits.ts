@@ -11,7 +11,7 @@ export const MAP_RETRY_MS = 1000;
  */
 export const COUNT_POLL_MS = 100;
 /**
- * A partition compares its accounts with those of partition 0 this often, so that its copy is current when that one
+ * A partition fetches changed accounts from partition 0 within this time, so that its copy is current when that one
  * loses its leader.
  */
 export const ACCOUNTS_POLL_MS = 1000;

@@ -3,13 +3,18 @@
  * partitions read that key before each request. Their copy is therefore current if the key's revision is the one that
  * they got with it.
  */
+import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { AccountStore } from '../../engine/objects/accounts/account-store.js';
 import type { Tables } from '../../engine/objects/accounts/account-tables.js';
+import type { KeyValueStore } from '../api/key-value.js';
 import { partitionPrefix } from '../api/keys.js';
 import type { Leadership } from '../api/leadership.js';
+import { RegularRead, watchKeys } from '../api/regular-read.js';
 import type { AccountNotices } from '../registry/account-notices.js';
+import { ACCOUNTS_POLL_MS } from './limits.js';
 
 const ACCOUNTS_KEY = `${partitionPrefix(0)}accounts`;
 
@@ -78,6 +83,21 @@ export class CopiedAccounts {
       this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined));
       await this.#fetching;
     }
+  }
+
+  /** Keeps the copy current between requests, until the returned function is called. */
+  follow(kv: KeyValueStore, clock: Clock): Cancel {
+    const regular = new RegularRead(kv, clock);
+    const ending = new AbortController();
+    const poll = (): Promise<void> => regular.ifDue(() => this.refresh()).catch(ignoreFailure);
+    const stopPolling = repeatEvery(clock, ACCOUNTS_POLL_MS, poll);
+    const keys = { start: ACCOUNTS_KEY, end: `${ACCOUNTS_KEY}\0` };
+    void watchKeys({ kv, clock, ...keys, signal: ending.signal }, () => regular.expire());
+    void poll();
+    return () => {
+      ending.abort();
+      stopPolling();
+    };
   }
 
   async #read(): Promise<number> {

@@ -5,6 +5,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Clock } from '../../base/async/clock.js';
 import { MessageStream } from '../../base/async/message-stream.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import {
@@ -15,7 +16,15 @@ import {
   PEER_CONNECTIONS_MAX,
   STRANGER_LOG_MS,
 } from './limits.js';
-import { ACCEPTED, connectLocally, NOT_SERVED, PSK_IDENTITY, TLS_OPTIONS, type SocketOf } from './wire.js';
+import {
+  ACCEPTED,
+  connectLocally,
+  HEARTBEAT_SERVICE,
+  NOT_SERVED,
+  PSK_IDENTITY,
+  type SocketOf,
+  TLS_OPTIONS,
+} from './wire.js';
 
 export interface PeerListenerOptions {
   readonly host: string;
@@ -24,6 +33,8 @@ export interface PeerListenerOptions {
   /** The cluster's secret, of 32 to 256 bytes. */
   readonly secret: Uint8Array;
   readonly socketOf: SocketOf;
+  /** Without it, the node sends no heartbeats. */
+  readonly heartbeatMs?: number;
   readonly log: Log;
   readonly clock: Clock;
 }
@@ -37,6 +48,15 @@ export interface PeerListener {
 /** A TLS socket has the same ends as its TCP socket. Node offers no other link between them. */
 const endsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
 
+function sendHeartbeats(peer: Socket, clock: Clock, everyMs: number): void {
+  peer.on('end', () => peer.destroy());
+  peer.resume().write(`${ACCEPTED}\n`);
+  const stop = repeatEvery(clock, everyMs, () => {
+    if (peer.destroyed) stop();
+    else if (peer.writableLength === 0) peer.write('\n');
+  });
+}
+
 class Listener implements PeerListener {
   port = 0;
   readonly #server: Server;
@@ -49,7 +69,7 @@ class Listener implements PeerListener {
     // Without a certificate, a handshake can succeed only with the key.
     const pskCallback = (_: TLSSocket, identity: string): Buffer | null =>
       identity === PSK_IDENTITY ? Buffer.from(options.secret) : null;
-    this.#server = createServer({ ...TLS_OPTIONS, pskCallback, allowHalfOpen: true });
+    this.#server = createServer({ ...TLS_OPTIONS, pskCallback });
     this.#server.maxConnections = PEER_CONNECTIONS_MAX;
     this.#server.on('connection', (socket: Socket) => this.#accept(socket));
     this.#server.on('secureConnection', (socket) => void this.#serve(socket).catch(ignoreFailure));
@@ -108,9 +128,16 @@ class Listener implements PeerListener {
 
   async #serve(peer: TLSSocket): Promise<void> {
     const ends = endsOf(peer);
+    // Before the handshake, a connection that the caller ends is closed, which answers a probe.
+    peer.allowHalfOpen = true;
     peer.on('error', () => peer.destroy());
     const line = await MessageStream.firstLine(peer, FIRST_LINE_BYTES_MAX);
     const [, partition, service] = /^(\d{1,5}) ([a-z][a-z\d-]*)$/.exec(line) ?? [];
+    const { heartbeatMs, clock } = this.options;
+    if (service === HEARTBEAT_SERVICE && heartbeatMs !== undefined) {
+      this.#pending.delete(ends);
+      return sendHeartbeats(peer, clock, heartbeatMs);
+    }
     const path = service === undefined ? undefined : this.options.socketOf(Number(partition), service);
     const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreFailure);
     if (local === undefined || peer.destroyed) {

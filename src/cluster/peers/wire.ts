@@ -15,6 +15,8 @@ export const TLS_OPTIONS = {
 export const PSK_IDENTITY = 'ostraka-peer-1';
 export const ACCEPTED = 'ok';
 export const NOT_SERVED = 'absent';
+/** The listener itself offers this service. It sends a byte at regular intervals. */
+export const HEARTBEAT_SERVICE = 'heartbeat';
 
 /**
  * Returns the path of the Unix socket at which this node serves a partition, if it does. `service` is a word in lower

@@ -9,15 +9,22 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { Deferred, within } from '../../base/async/waiting.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import type { NodeAddress } from '../api/cluster-view.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { NodeRecord } from './records.js';
 import type { Registry } from './registry.js';
 
-const CHECKS_PER_LEASE = 15;
+/** How often the heartbeats are looked at, and how often the lease of a node without them. */
+const LOOKS_PER_LEASE = 12;
+const CHECKS_PER_LEASE = 30;
+/** A node sends a heartbeat as often as it renews its lease, so one is late after this share of the lease. */
+const LATE_SHARE = 1 / 5;
 /** A node renews its lease six times in its length, so it has missed two renewals when less than this share is left. */
 const OVERDUE_SHARE = 2 / 3;
 /** A node has this share of the lease to answer. At the usual lease, that allows for one lost packet. */
 const ANSWER_SHARE = 1 / 3;
+/** The time since its last heartbeat counts toward that, but this share remains. */
+const ANSWER_SHARE_MIN = 1 / 10;
 /** Any other error may have its cause on this machine. */
 const ABSENT: ReadonlySet<string | undefined> = new Set(['ECONNREFUSED', 'EHOSTUNREACH']);
 
@@ -26,6 +33,8 @@ export interface DeadLeaderOptions {
   readonly view: { readonly registry: Registry };
   /** The name of this node. */
   readonly self: string;
+  /** Returns the time since a node's last heartbeat, if that is known. */
+  readonly silenceMs?: (node: NodeAddress) => number | undefined;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -57,16 +66,23 @@ class Probe {
   }
 }
 
-async function endIfDead({ kv, view: { registry }, clock, log }: DeadLeaderOptions, name: string): Promise<void> {
+async function endIfDead(options: DeadLeaderOptions, name: string): Promise<void> {
+  const { kv, clock, log } = options;
+  const { registry } = options.view;
   const node = registry.nodes.get(name);
   const id = registry.alive.get(name)?.lease;
   const { leaseSeconds } = registry.config;
   const lease = id === undefined ? undefined : kv.leaseOf?.(id);
   if (node === undefined || lease === undefined) return;
-  const checkMs = (1000 * leaseSeconds) / CHECKS_PER_LEASE;
+  const leaseMs = 1000 * leaseSeconds;
+  const silenceMs = options.silenceMs?.({ name, host: node.host, port: node.port });
+  if (silenceMs !== undefined && silenceMs < LATE_SHARE * leaseMs) return;
+
+  const checkMs = leaseMs / CHECKS_PER_LEASE;
+  const answerMs = Math.max(ANSWER_SHARE * leaseMs - (silenceMs ?? 0), ANSWER_SHARE_MIN * leaseMs);
   // etcd rounds the time down.
   const isOverdue = (left: number): boolean => left >= 0 && left + 1 <= leaseSeconds * OVERDUE_SHARE;
-  const probe = new Probe(node, clock, 1000 * leaseSeconds * ANSWER_SHARE);
+  const probe = new Probe(node, clock, answerMs);
   // The leader's machine may have had the leader of etcd. An election renews each lease, and adds a second.
   let extra = 0;
   try {
@@ -102,6 +118,6 @@ export async function endDeadLeaders(options: DeadLeaderOptions, checking = new 
 
 export function watchForDeadLeaders(options: DeadLeaderOptions): Cancel {
   const checking = new Set<string>();
-  const checkMs = (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE;
+  const checkMs = (1000 * options.view.registry.config.leaseSeconds) / LOOKS_PER_LEASE;
   return repeatEvery(options.clock, checkMs, () => void endDeadLeaders(options, checking));
 }

@@ -2,16 +2,16 @@
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
-import { asOperatingError, crashOnBug, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { REGISTRY_PREFIX } from '../api/keys.js';
+import { RegularRead, watchKeys } from '../api/regular-read.js';
 import { readRegistry, type Registry } from './registry.js';
 import { rollbackError } from './rollback.js';
 
-/** A watch cannot tell a quiet cluster from an etcd member that is cut off, so the registry is also read this often. */
+/** Unless the connection is steady, the registry is also read this often. */
 const READ_INTERVAL_MS = 2000;
-const WATCH_RETRY_MS = 500;
 
 export class WatchedCluster implements ClusterView {
   /** The node sets this. It returns why the node itself cannot lead a partition. */
@@ -31,8 +31,13 @@ export class WatchedCluster implements ClusterView {
     this.#kv = kv;
     this.#registry = registry;
     this.#addresses = registry.nodes;
-    this.#stopReading = repeatEvery(clock, READ_INTERVAL_MS, () => this.refresh());
-    void this.#watch(clock);
+    const regular = new RegularRead(kv, clock);
+    this.#stopReading = repeatEvery(clock, READ_INTERVAL_MS, () => {
+      if (this.#failure !== undefined) regular.expire();
+      return regular.ifDue(() => this.refresh());
+    });
+    const keys = { start: REGISTRY_PREFIX, end: prefixEnd(REGISTRY_PREFIX) };
+    void watchKeys({ kv, clock, ...keys, signal: this.#closed.signal }, () => void this.refresh());
   }
 
   get registry(): Registry {
@@ -72,6 +77,12 @@ export class WatchedCluster implements ClusterView {
 
   isTaken(partition: number): boolean {
     return this.#registry.leaders.has(partition);
+  }
+
+  /** Calls `listener` whenever `changed` would resolve. */
+  onChange(listener: () => void): Cancel {
+    this.#waiting.add(listener);
+    return () => this.#waiting.delete(listener);
   }
 
   changed(signal: AbortSignal): Promise<void> {
@@ -130,26 +141,6 @@ export class WatchedCluster implements ClusterView {
       [...preferred],
       revisions,
     ]);
-  }
-
-  async #watch(clock: Clock): Promise<void> {
-    const { signal } = this.#closed;
-    while (!signal.aborted) {
-      try {
-        for await (const changes of this.#kv.watch(
-          REGISTRY_PREFIX,
-          prefixEnd(REGISTRY_PREFIX),
-          this.#registry.revision + 1,
-          signal,
-        )) {
-          if (changes.length > 0) void this.refresh();
-        }
-      } catch (thrown) {
-        crashOnBug(thrown);
-        await clock.sleep(WATCH_RETRY_MS);
-        await this.refresh();
-      }
-    }
   }
 }
 

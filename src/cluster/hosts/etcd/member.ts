@@ -91,11 +91,23 @@ async function giveUpVote(connection: Connection, own: Member): Promise<void> {
   if (leaves?.id === host.id) await removeVoter(etcd, own);
 }
 
-/** Takes the next step of the diagram. */
-export async function followMembers(connection: Connection, hosts: Hosts, log: Log): Promise<void> {
+/** Takes the next step of the diagram. Resolves with true if the members needed no change. */
+export async function followMembers(connection: Connection, hosts: Hosts, log: Log): Promise<boolean> {
   const { host, etcd } = connection;
   const members = await etcd.members();
   await writeMembers(host, hosts.list, members);
+  await takeStep(connection, hosts, members, log);
+
+  const { joins, leaves } = nextChange(hosts, members);
+  const active = activeHosts(hosts.list);
+  const stays = (member: Member): boolean =>
+    !member.isLearner && active.some((each) => memberOf([member], each) !== undefined);
+  const lacksData = memberOf(members, host) !== undefined && !(await hasEtcdData(host));
+  return joins === undefined && leaves === undefined && members.every(stays) && !lacksData;
+}
+
+async function takeStep(connection: Connection, hosts: Hosts, members: readonly Member[], log: Log): Promise<void> {
+  const { host, etcd } = connection;
   const own = memberOf(members, host);
   const { joins, leaves } = nextChange(hosts, members);
   if (own === undefined) {

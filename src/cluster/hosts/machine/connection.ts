@@ -7,6 +7,7 @@ import type { KeyValueStore } from '../../api/key-value.js';
 import { HOSTS_KEY, HOSTS_LOCK_KEY } from '../../api/keys.js';
 import { connectEtcd } from '../../etcd/connect.js';
 import { EtcdAdmin } from '../../etcd/etcd-admin.js';
+import { ETCD_PATIENT_PROBE_MS } from '../../limits.js';
 import { findHosts, type HostRecord, type Hosts } from '../../registry/hosts.js';
 import { encodeRecord } from '../../registry/records.js';
 import { etcdSettings, logOf, type Host } from './host.js';
@@ -31,7 +32,7 @@ export class Connection {
 
   static async open(host: Host, progress: (state: string) => void = () => undefined): Promise<Connection> {
     const settings = etcdSettings(host);
-    const kv = await connectEtcd(settings, host.cluster);
+    const kv = await connectEtcd(settings, host.cluster, { watchProbeMs: ETCD_PATIENT_PROBE_MS });
     const etcd = await EtcdAdmin.connect(settings, host.cluster);
     return new Connection(host, kv, etcd, progress);
   }

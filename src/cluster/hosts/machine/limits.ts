@@ -9,6 +9,10 @@ export const MEMBERS_MAX = 5;
 export const ROUND_MS = 1000;
 /** A host counts as offline, and the lock of a killed command is free, after this time. */
 export const HOST_LEASE_SECONDS = 10;
+/** While its connection to etcd is steady, a host renews its lease after this time. Two renewals may then fail. */
+export const HOST_RENEWAL_MS = 2500;
+/** How often a host looks at its certificate, and at the files of a member of etcd that is running. */
+export const FILES_CHECK_MS = 10_000;
 /** A host reports the use of its disks this often. Other changes are reported when it learns of them. */
 export const USAGE_REPORT_MS = 60_000;
 /** A host learns within this time that its store is no longer healthy. */

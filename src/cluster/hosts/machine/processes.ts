@@ -55,6 +55,16 @@ export async function startProcess(host: Host, kind: Kind, command: readonly str
   }
 }
 
+/** It is quicker than `findProcess`, but also true for a zombie, and if the pid has been reused. */
+export function mayBeRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (thrown) {
+    ignoreFailure(thrown);
+    return false;
+  }
+}
+
 export function signalProcess(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);

@@ -11,9 +11,8 @@ import { ControlClient } from '../../../admin/socket/control-client.js';
 import { ControlRelay } from '../../../admin/socket/control-relay.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
-import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { Semaphore } from '../../../base/async/semaphore.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import type { Leadership } from '../../api/leadership.js';
 import { partitionName } from '../../../pool/config/partition-name.js';
 import type { FileServer } from '../../files/file-server.js';
@@ -21,13 +20,7 @@ import { FILES_SERVICE } from '../../files/protocol.js';
 import { BucketClaims } from '../../partitions/bucket-claims.js';
 import { BucketMap } from '../../partitions/bucket-map.js';
 import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../partitions/calls.js';
-import {
-  ACCOUNTS_POLL_MS,
-  COPIES_MAX,
-  HANDOVER_DELAY_MS,
-  HANDOVER_POLL_MS,
-  SLOW_WRITE_MS,
-} from '../../partitions/limits.js';
+import { COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../partitions/limits.js';
 import { introduceIfNew, type Templates } from '../../partitions/new-partition.js';
 import { remoteSource, sourceMethods, type SourceMethods } from '../../partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../partitions/shared-accounts.js';
@@ -201,9 +194,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
         this.#caller.call(0, 'accounts', undefined),
       );
       this.#copiedAccounts = copied;
-      const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
-      this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
-      void poll();
+      this.#stopPolling = copied.follow(this.#options.kv, systemClock);
     }
 
     const askUsage = (partition: number): Promise<PartitionUsage> => this.#caller.call(partition, 'usage', undefined);

@@ -156,8 +156,12 @@ export async function sharedWithLeader(
     return problemsOfCluster(view.registry, read);
   };
   void problems();
-  repeatEvery(systemClock, MACHINES_REREAD_MS, () => problems().then(() => undefined));
   const isServed = (each: number): boolean => view.leaderOf(each) !== undefined;
+  const reports = (): boolean => view.failure === undefined && partitionsOf(view).find(isServed) === partition;
+  // The other leaders only need to learn that a problem is over.
+  repeatEvery(systemClock, MACHINES_REREAD_MS, async () => {
+    if (reports() || problemsOfCluster(view.registry, machines).length > 0) await problems();
+  });
   return {
     receivers: () => sharedReceivers(view.registry, keys),
     schedule: () => sharedSchedule(view.registry),
@@ -166,7 +170,7 @@ export async function sharedWithLeader(
     outages: () => ({
       partitions: partitionsOf(view).filter((each) => !isServed(each)),
       problems: problemsOfCluster(view.registry, machines),
-      reports: view.failure === undefined && partitionsOf(view).find(isServed) === partition,
+      reports: reports(),
     }),
   };
 }

@@ -7,8 +7,10 @@ import { MiB } from '../../../base/limits.js';
  */
 export const REPLACE_BACKOFF = { firstMs: 100, maxMs: 2000 } as const;
 export const STEADY_MS = 10_000;
-/** A worker sends a message at least this often. */
-export const HEARTBEAT_MS = 1000;
+/** A worker reports the progress of its requests this often. */
+export const PROGRESS_MS = 1000;
+/** Without requests, it sends a message this often. */
+export const HEARTBEAT_MS = 4000;
 /**
  * One that is silent for this many checks is killed. They are counted, so a stopped daemon does not blame its workers.
  */

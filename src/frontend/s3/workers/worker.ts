@@ -17,7 +17,7 @@ import type { StoreCalls } from '../remote/protocol.js';
 import { RemoteStore } from '../remote/remote-store.js';
 import { startS3Server } from '../server.js';
 import { packRequest } from './ended-request.js';
-import { HEARTBEAT_MS } from './limits.js';
+import { HEARTBEAT_MS, PROGRESS_MS } from './limits.js';
 import {
   DESCRIPTORS,
   FileSlabs,
@@ -61,6 +61,9 @@ export class S3Worker {
     });
     this.#channel.beforeSending = () => this.#reportProgress();
     repeatEvery(systemClock, HEARTBEAT_MS, () => this.#channel.sendSoon());
+    repeatEvery(systemClock, PROGRESS_MS, () => {
+      if (this.#server?.load.requests !== 0) this.#channel.sendSoon();
+    });
     return this.#messages.listen((message) => this.#channel.receive(message));
   }
 
