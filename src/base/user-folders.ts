@@ -57,7 +57,7 @@ export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
 /**
  * Returns the files with which a host proves that it belongs to a cluster. src/cluster/hosts/README.md describes them.
  */
-export function hostFiles({ config }: Folders, cluster: string) {
+export function hostFiles({ config, run }: Folders, cluster: string) {
   const folder = join(config, `${cluster}.host`);
   const at = (name: string): string => join(folder, name);
   return {
@@ -72,6 +72,8 @@ export function hostFiles({ config }: Folders, cluster: string) {
     cert: at('host.crt'),
     key: at('host.key'),
     revoked: at('revoked.crl'),
+    /** The host's own processes reach its store here, without TLS. */
+    storeSocket: join(run, `${cluster}-store.s3`),
   };
 }
 export type HostFiles = ReturnType<typeof hostFiles>;

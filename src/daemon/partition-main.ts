@@ -47,7 +47,6 @@ import { concealedLog } from '../pool/process/concealed-log.js';
 import { errorMessage } from '../pool/process/error-message.js';
 import { inheritedKeys } from '../pool/process/key-descriptor.js';
 import { SERVE } from '../pool/process/launch.js';
-import { AMPLE_GARBAGE_BYTES_MAX } from '../pool/process/limits.js';
 import { stderrLog } from '../pool/process/logger.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
 import { sendToParent } from '../pool/process/parent-channel.js';
@@ -246,7 +245,7 @@ async function main(): Promise<number> {
   const plainLog = await stderrLog(pool, poolPaths(ownFolders(), pool).log);
   const log = concealedLog(plainLog, () => clusterKeys !== undefined);
   onAnyBug((error) => die(log, 'internal error', EXIT_BUG, { error }));
-  keepMemory(systemClock, AMPLE_GARBAGE_BYTES_MAX);
+  keepMemory(systemClock);
 
   try {
     await lead(assignment, log, clusterKeys);

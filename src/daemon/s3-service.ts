@@ -20,6 +20,7 @@ import { S3Runner, type S3RunnerOptions, type ServerSettings } from '../admin/se
 import type { KeptListeners } from '../pool/process/kept-listeners.js';
 import { launchWorker } from '../pool/process/launch-worker.js';
 import { ownMemoryBytes } from '../pool/process/own-memory.js';
+import { OwnStoreSocket } from './own-store-socket.js';
 
 const SHARED_SETTINGS_MS = 500;
 /** The daemon's own threads need about half of the processors. It can keep about this many workers busy. */
@@ -73,6 +74,8 @@ export interface S3ServiceOptions extends S3RunnerOptions {
 export class S3Service extends S3Runner {
   readonly #meters = new S3Meters();
   readonly #listeners: KeptListeners | undefined;
+  readonly #audit: RequestAudit;
+  readonly #ownSocket: OwnStoreSocket;
 
   constructor(options: S3ServiceOptions) {
     const { folders, definition, sharedS3Settings: shared } = options;
@@ -87,6 +90,15 @@ export class S3Service extends S3Runner {
       listen: (settings) => this.#listen(options, settings),
     });
     this.#listeners = options.listeners;
+    this.#audit = {
+      record: (request) => {
+        this.#meters.record(request);
+        options.audit?.record(request);
+      },
+    };
+    const { store, encrypted, log } = options;
+    const serving = { store, encrypted, log, clock: systemClock, random: systemRandom, audit: this.#audit };
+    this.#ownSocket = new OwnStoreSocket(folders, definition.name, serving);
     if (shared !== undefined) repeatEvery(systemClock, SHARED_SETTINGS_MS, () => this.follow(shared));
   }
 
@@ -97,6 +109,22 @@ export class S3Service extends S3Runner {
   override async start(): Promise<void> {
     await super.start();
     this.#listeners?.closeAll();
+    await this.#followServer();
+  }
+
+  override async stop(): Promise<void> {
+    await Promise.all([super.stop(), this.#ownSocket.follow(undefined)]);
+    // A start may have been in progress.
+    await this.#followServer();
+  }
+
+  override async configure(settings: S3Settings | undefined): Promise<void> {
+    await super.configure(settings);
+    await this.#followServer();
+  }
+
+  #followServer(): Promise<void> {
+    return this.#ownSocket.follow(this.server && this.settings);
   }
 
   /** Undefined while S3 is not enabled. */
@@ -105,13 +133,7 @@ export class S3Service extends S3Runner {
   }
 
   #listen(service: S3ServiceOptions, settings: ServerSettings): Promise<S3Server> {
-    const { store, encrypted, log, audit: auditLog, front, definition } = service;
-    const audit: RequestAudit = {
-      record: (request) => {
-        this.#meters.record(request);
-        auditLog?.record(request);
-      },
-    };
+    const { store, encrypted, log, front, definition } = service;
 
     const fitting = workersWithin(ownMemoryBytes());
     if ((settings.workers ?? 0) > fitting) {
@@ -131,7 +153,7 @@ export class S3Service extends S3Runner {
       clock: systemClock,
       random: systemRandom,
       log,
-      audit,
+      audit: this.#audit,
     };
     if (front !== undefined) return front.startS3(settings, (cluster) => startWorkerServer({ ...options, ...cluster }));
     return startWorkerServer({ ...options, keeper: keeperOf(service, settings) });

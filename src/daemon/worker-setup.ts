@@ -4,7 +4,6 @@ import { systemClock } from '../base/async/clock.js';
 import { onAnyBug } from '../base/bugs.js';
 import { ignoreFailure } from '../base/errors.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { AMPLE_GARBAGE_BYTES_MAX } from '../pool/process/limits.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
 
 const EXIT_BUG = 70;
@@ -28,5 +27,5 @@ export async function becomeWorker(
   // positive score.
   const oomScore = await readFile(OOM_SCORE, 'utf8').catch(ignoreFailure);
   if (Number(oomScore) < 0) await writeFile(OOM_SCORE, '0').catch(ignoreFailure);
-  keepMemory(systemClock, name === 'transfer-worker' ? AMPLE_GARBAGE_BYTES_MAX : undefined);
+  keepMemory(systemClock);
 }

@@ -3,9 +3,11 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstring>
 #include <vector>
 
 #include "codec/codec-check.h"
+#include "content/lent-call.h"
 
 namespace ostraka {
 
@@ -42,6 +44,53 @@ napi_value rebuild(const Arguments& args, Environment&) {
   if (!code.rebuild(static_cast<size_t>(length < 0 ? 0 : length), sources, targets))
     throwType(args.env, "fewer than k shards were given");
   return undefined(args.env);
+}
+
+namespace {
+
+// The bytes of each shard that are coded at a time. They are still in the processor's cache when they are copied.
+constexpr size_t kColumnBytes = 64 * 1024;
+
+struct ShardCopy {
+  const Code* code;
+  uint8_t* sources[kShardsMax];
+  uint8_t* targets[kShardsMax];
+  size_t bytes;
+
+  int64_t operator()() const {
+    for (size_t at = 0; at < bytes; at += kColumnBytes) {
+      const size_t count = std::min(kColumnBytes, bytes - at);
+      const uint8_t* from[kShardsMax] = {};
+      uint8_t* computed[kShardsMax] = {};
+      bool computes = false;
+      for (int shard = 0; shard < code->k + code->m; shard++) {
+        if (sources[shard] != nullptr) from[shard] = sources[shard] + at;
+        if (targets[shard] == nullptr) continue;
+        if (from[shard] != nullptr) {
+          std::memcpy(targets[shard] + at, from[shard], count);
+        } else {
+          computed[shard] = targets[shard] + at;
+          computes = true;
+        }
+      }
+      if (computes && !code->rebuild(count, from, computed)) return -EINVAL;
+    }
+    return 0;
+  }
+};
+
+}  // namespace
+
+napi_value fillShards(const Arguments& args, Environment& environment) {
+  ShardCopy copy{&codeAt(args), {}, {}, 0};
+  const auto places = static_cast<size_t>(copy.code->k + copy.code->m);
+  int64_t length = -1;
+  shardsAt(args, 2, places, true, copy.sources, &length);
+  shardsAt(args, 3, places, true, copy.targets, &length);
+  copy.bytes = static_cast<size_t>(std::max<int64_t>(length, 0));
+  if (!args.boolean(4)) return number(args.env, copy());
+  const auto call = std::make_shared<LentCall>(environment.core);
+  return environment.submit(call, {args.value(2), args.value(3)}, [&] { call->start(*environment.decoders, copy); });
 }
 
 napi_value checkCodecOf(const Arguments& args, Environment&) {

@@ -12,6 +12,7 @@ namespace ostraka {
 const Code& codeAt(const Arguments& args);
 
 napi_value rebuild(const Arguments& args, Environment&);
+napi_value fillShards(const Arguments& args, Environment& environment);
 napi_value checkCodecOf(const Arguments& args, Environment&);
 napi_value encodeBaselineMs(const Arguments& args, Environment&);
 napi_value crc32cOf(const Arguments& args, Environment&);

@@ -68,6 +68,12 @@ napi_value beginCollection(const Arguments& args, Environment&) {
   return undefined(args.env);
 }
 
+// A buffer that cannot be detached is left to the garbage collector.
+napi_value detachBuffer(const Arguments& args, Environment&) {
+  napi_detach_arraybuffer(args.env, args.value(0));
+  return undefined(args.env);
+}
+
 // glibc frees the end of its heap by itself, but frees holes within the heap only on request (malloc_trim(3)).
 napi_value trimMemory(const Arguments& args, Environment&) {
   releaseKeptMemory();

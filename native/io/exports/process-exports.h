@@ -13,6 +13,7 @@ napi_value beginCollection(const Arguments& args, Environment&);
 napi_value trimMemory(const Arguments& args, Environment&);
 napi_value measureLoop(const Arguments& args, Environment& environment);
 napi_value loopFigures(const Arguments& args, Environment& environment);
+napi_value detachBuffer(const Arguments& args, Environment& environment);
 napi_value discardPages(const Arguments& args, Environment&);
 napi_value alignPages(const Arguments& args, Environment&);
 napi_value inGroupOf(const Arguments& args, Environment&);

@@ -4,14 +4,16 @@
  */
 import { hostname } from 'node:os';
 import { OperatingError, refuse } from '../../base/errors.js';
+import type { Signing } from '../../base/net/signing.js';
 import { formatMoment } from '../../base/values/moment.js';
+import { percentEncode, percentEncodePath } from '../../base/values/percent-encoding.js';
 import { explain } from '../../frontend/s3/access/request.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { activeUser, Keyring } from '../../frontend/s3/auth/keyring.js';
-import { presignGet, type Signing } from '../../frontend/s3/auth/presign.js';
+import { presignGet } from '../../frontend/s3/auth/presign.js';
 import type { ConditionKey } from '../../frontend/s3/policy/keys.js';
 import { storedKey } from '../../frontend/s3/protocol/leading-slashes.js';
-import { parseRequestUri, percentEncode, percentEncodePath } from '../../frontend/s3/protocol/request-uri.js';
+import { parseRequestUri } from '../../frontend/s3/protocol/request-uri.js';
 import { openWebToken } from '../../frontend/s3/sso/web-token.js';
 import { keysOfUser, keyWithId, userNamed } from '../../engine/objects/accounts/references.js';
 import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';

@@ -3,18 +3,13 @@
  * few megabytes.
  */
 import type { Buffer } from 'node:buffer';
-import { MessageChannel } from 'node:worker_threads';
 import { KiB } from '../limits.js';
+import { nativeIo } from '../native/native-io.js';
 
-/** Memory that is transferred to a closed port is freed at once. */
-const { port1: closedPort } = new MessageChannel();
-closedPort.close();
-/** A smaller buffer may be part of Node's shared pool. */
-const FREED_BYTES_MIN = 16 * KiB;
+/** A smaller chunk is not worth the call. */
+const FREED_BYTES_MIN = 12 * KiB;
 
 /** The chunk may be empty afterwards. */
 export function freeChunk({ buffer, length }: Buffer): void {
-  if (length >= FREED_BYTES_MIN && length === buffer.byteLength) {
-    closedPort.postMessage(undefined, [buffer as ArrayBuffer]);
-  }
+  if (length >= FREED_BYTES_MIN && length === buffer.byteLength) nativeIo().detachBuffer(buffer);
 }

@@ -43,6 +43,17 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
    * all are right.
    */
   checkCodec(k: number, m: number): string;
+  /**
+   * Works like `rebuild`, but copies a shard that is both a source and a target. The arrays must not change until it has
+   * ended. It yields 0, or a negative errno.
+   */
+  fillShards(
+    k: number,
+    m: number,
+    sources: readonly (Uint8Array | undefined)[],
+    targets: readonly (Uint8Array | undefined)[],
+    threaded: boolean,
+  ): number | Promise<number>;
   /** CRC32C without pre- or post-inversion (ISA-L's crc32_iscsi), chainable: crc(ab, s) = crc(b, crc(a, s)). */
   crc32c(bytes: Uint8Array, seed: number): number;
   /** Writes the XXH3-128 (16 bytes, canonical order) of a few concatenated parts into `target` at `at`. */
@@ -257,6 +268,8 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
   beginCollection(bytes: number): void;
   /** Returns free C heap pages (malloc_trim(3)) and cached shard buffers to the system. It takes a few milliseconds. */
   trimMemory(): void;
+  /** Frees the memory of a buffer at once. All its views become empty. */
+  detachBuffer(buffer: ArrayBufferLike): void;
   /**
    * Restarts the measurement of this thread's event-loop ticks.
    * @param stallUs longer ticks are counted separately

@@ -14,7 +14,11 @@ import { ADDRESS_ATTEMPT_MS, CONNECT_MS, IDLE_CONNECTION_MS } from './limits.js'
 import { proxyFor, withoutBrackets } from './proxies.js';
 import { identityOf, trustOf } from './trust.js';
 
-type Place = TcpNetConnectOpts & { readonly host: string; readonly proxy?: URL | undefined };
+type Place = TcpNetConnectOpts & {
+  readonly host: string;
+  readonly proxy?: URL | undefined;
+  readonly socketPath?: string;
+};
 
 /** The methods of an agent that Node calls, and that its types lack. */
 interface Hooks {
@@ -29,6 +33,8 @@ export interface AgentOptions {
   /** The only authorities that a server is checked against, in PEM. */
   readonly ca?: string | undefined;
   readonly onread?: OnReadOpts;
+  /** Replaces IDLE_CONNECTION_MS for a server that is known to wait longer. */
+  readonly idleMs?: number | undefined;
 }
 
 const authorityOf = ({ host, port }: Place): string => `${isIPv6(host) ? `[${host}]` : host}:${port}`;
@@ -76,7 +82,7 @@ function forwardPlain(agent: Hooks): void {
   agent.createConnection = (place) => (place.proxy ? connectToProxy(place.proxy) : connect(place));
   agent.addRequest = reporting((sent, place) => {
     const origin = `http://${authorityOf(place).replace(/:80$/, '')}`;
-    const proxy = proxyFor(origin);
+    const proxy = place.socketPath === undefined ? proxyFor(origin) : undefined;
     if (proxy === undefined) return add(sent, place);
     const login = basicLogin(proxy);
     const head = sent.outputData[0];
@@ -137,10 +143,13 @@ function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | un
 }
 
 /** The AWS SDK takes the result as its `requestHandler`. Idle connections do not keep the process alive. */
-export function createAgents({ ca, onread }: AgentOptions = {}): Record<'httpAgent' | 'httpsAgent', HttpAgent> {
+export function createAgents({ ca, onread, idleMs = IDLE_CONNECTION_MS }: AgentOptions = {}): Record<
+  'httpAgent' | 'httpsAgent',
+  HttpAgent
+> {
   const options = {
     keepAlive: true,
-    timeout: IDLE_CONNECTION_MS,
+    timeout: idleMs,
     autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS,
     onread,
   };

@@ -20,6 +20,8 @@ export const STORE_PORT_OFFSET = 2;
 
 const filesOf = (cluster: string): HostFiles => hostFiles(foldersOf(process.env, process.geteuid?.() ?? 0), cluster);
 
+export const ownStoreSocket = (cluster: string): string => filesOf(cluster).storeSocket;
+
 const LIST_REREAD_MS = 1000;
 
 /** Returns the id of the host whose store has this prefix. */

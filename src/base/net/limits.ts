@@ -14,3 +14,5 @@ export const ADDRESS_ATTEMPT_MS = 1500;
  * server.
  */
 export const CONNECT_MS = 15_000;
+/** The most that one read of a connection takes. A connection holds about two such pieces. */
+export const READ_BYTES = 256 * 1024;

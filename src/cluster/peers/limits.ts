@@ -39,3 +39,5 @@ export const STREAM_CHECK_MS = 500;
 export const CUT_OFF_MS = 15_000;
 /** The time for which a reader may still take what a former leader has sent. */
 export const FORMER_LEADER_MS = 60_000;
+/** The listener stops reading one side of a stream while the other has not taken this much. */
+export const RELAY_BYTES_MAX = 256 * 1024;

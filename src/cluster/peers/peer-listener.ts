@@ -16,6 +16,7 @@ import {
   PEER_CONNECTIONS_MAX,
   STRANGER_LOG_MS,
 } from './limits.js';
+import { relay } from './relay.js';
 import {
   ACCEPTED,
   connectLocally,
@@ -147,10 +148,10 @@ class Listener implements PeerListener {
     }
     this.#pending.delete(ends);
     peer.write(`${ACCEPTED}\n`);
-    peer.pipe(local).pipe(peer);
-    // Each side still gets what the other has sent before it closed.
-    peer.on('close', () => local.unpipe().resume().destroySoon());
-    local.on('close', () => peer.unpipe().resume().end());
+    relay(peer, local);
+    relay(local, peer);
+    // The service still gets what the peer has sent before it closed.
+    peer.on('close', () => local.destroySoon());
   }
 }
 

@@ -4,6 +4,7 @@
  * client, so it can go to the next leader.
  */
 import { Buffer } from 'node:buffer';
+import { freePiece } from '../../base/data/chunk-queue.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { DIRECT_VERSION } from '../../frontend/s3/api/direct.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
@@ -270,7 +271,10 @@ export class Forwarding {
     }
   }
 
-  /** If the leader fails in the middle of an object, the rest comes from the next one. */
+  /**
+   * If the leader fails in the middle of an object, the rest comes from the next one. A piece is valid only until the
+   * next is asked for.
+   */
   async *#content(first: ResponseHead): AsyncGenerator<Uint8Array, void, undefined> {
     const totalBytes = this.#unreadBytes;
     while (this.#passedBytes < totalBytes) {
@@ -293,9 +297,13 @@ export class Forwarding {
       }
       this.#unreadBytes -= piece.length;
       if (this.#unreadBytes === 0) this.#release();
-      if (repeatedBytes > 0) continue;
-      this.#passedBytes += piece.length;
-      yield piece;
+      try {
+        if (repeatedBytes > 0) continue;
+        this.#passedBytes += piece.length;
+        yield piece;
+      } finally {
+        freePiece(piece);
+      }
     }
   }
 }

@@ -5,7 +5,10 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import { must } from '../../base/assert.js';
+import { ChunkQueue } from '../../base/data/chunk-queue.js';
 import { OperatingError } from '../../base/errors.js';
+import { KiB } from '../../base/limits.js';
 import { HEAD_BYTES_MAX, RESPONSE_QUEUE_BYTES } from './limits.js';
 
 export interface ResponseHead {
@@ -14,6 +17,8 @@ export interface ResponseHead {
   readonly headers: ReadonlyMap<string, { readonly name: string; readonly value: string }>;
 }
 
+/** A head is read in pieces that are too small to take a pooled buffer. */
+const HEAD_PIECE_BYTES = 16 * KiB;
 const HEAD_END = Buffer.from('\r\n\r\n');
 
 function parseHead(text: string): ResponseHead {
@@ -35,8 +40,7 @@ function parseHead(text: string): ResponseHead {
 export class LeaderConnection {
   /** Called when anything arrives, or the connection closes, while no reader waits. */
   onUnexpected: (() => void) | undefined;
-  readonly #queue: Buffer[] = [];
-  #queuedBytes = 0;
+  readonly #queue = new ChunkQueue(() => this.#notify());
   #wake: (() => void) | undefined;
 
   /** @param token the server's greeting */
@@ -47,9 +51,7 @@ export class LeaderConnection {
   ) {
     socket.on('data', (data: Buffer) => {
       this.#queue.push(data);
-      this.#queuedBytes += data.length;
-      if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
-      this.#notify();
+      if (this.#queue.bytes >= RESPONSE_QUEUE_BYTES) socket.pause();
     });
     socket.on('end', () => this.close()).on('close', () => this.#notify());
     socket.resume();
@@ -76,29 +78,30 @@ export class LeaderConnection {
 
   /** @throws OperatingError ECONNRESET, EPROTO */
   async readHead(): Promise<ResponseHead> {
-    let data = await this.read(Infinity);
+    let data = await this.read(HEAD_PIECE_BYTES);
     let end = data.indexOf(HEAD_END);
     while (end < 0) {
       if (data.length > HEAD_BYTES_MAX) {
         throw new OperatingError('EPROTO', 'the leader has sent a response with too many headers');
       }
-      data = Buffer.concat([data, await this.read(Infinity)]);
+      data = Buffer.concat([data, await this.read(HEAD_PIECE_BYTES)]);
       end = data.indexOf(HEAD_END);
     }
-    this.#putBack(data.subarray(end + HEAD_END.length));
+    this.#queue.unshift(data.subarray(end + HEAD_END.length));
     return parseHead(data.toString('latin1', 0, end));
   }
 
-  /** Returns at least one byte. @throws OperatingError ECONNRESET */
+  /** Returns at least one byte, as `ChunkQueue.shift` does. @throws OperatingError ECONNRESET */
   async read(bytesMax: number): Promise<Buffer> {
-    for (;;) {
-      const data = this.#queue.shift();
-      if (data !== undefined) {
-        this.#queuedBytes -= data.length;
-        if (data.length > bytesMax) this.#putBack(data.subarray(bytesMax));
-        if (this.#queuedBytes < RESPONSE_QUEUE_BYTES / 2) this.socket.resume();
-        return data.length > bytesMax ? data.subarray(0, bytesMax) : data;
-      }
+    if (!this.hasUnread) await this.readable();
+    const piece = must(this.#queue.shift(bytesMax), 'the queue has bytes');
+    if (this.#queue.bytes < RESPONSE_QUEUE_BYTES / 2) this.socket.resume();
+    return piece;
+  }
+
+  /** Waits for the next byte. @throws OperatingError ECONNRESET */
+  async readable(): Promise<void> {
+    while (!this.hasUnread) {
       if (this.socket.destroyed) {
         throw new OperatingError('ECONNRESET', this.socket.errored?.message ?? 'the leader has closed the connection');
       }
@@ -106,19 +109,8 @@ export class LeaderConnection {
     }
   }
 
-  /** Waits for the next byte. @throws OperatingError ECONNRESET */
-  async readable(): Promise<void> {
-    this.#putBack(await this.read(Infinity));
-  }
-
   close(): void {
     this.socket.destroy();
-  }
-
-  #putBack(data: Buffer): void {
-    if (data.length === 0) return;
-    this.#queue.unshift(data);
-    this.#queuedBytes += data.length;
   }
 
   #notify(): void {

@@ -89,6 +89,7 @@ async function bodyOf(
     const piece = await incoming.next();
     if (piece === undefined) throw new S3Error('IncompleteBody');
     at += piece.copy(body, at);
+    incoming.free(piece);
   }
   return body;
 }
@@ -173,6 +174,7 @@ class Router implements Responder {
       const answer = await forwarding.send();
       if (!answer.isFailure) connection.served = true;
       await outgoing.send(answer.isFailure ? await this.#delayFailure(answer, ticket, end) : answer);
+      await answer.content?.return();
     } catch (thrown) {
       end();
       await this.#fail(asS3Error(thrown), connection, ticket, outgoing);
@@ -232,7 +234,7 @@ class Router implements Responder {
     end: () => void,
   ): Promise<S3Response> {
     const pieces: Uint8Array[] = [];
-    for await (const piece of content ?? []) pieces.push(piece);
+    for await (const piece of content ?? []) pieces.push(Buffer.from(piece));
     end();
     const failure = new S3Error('AccessDenied');
     const error = await ticket.refuse(failure);

@@ -4,7 +4,7 @@
  * that a client has written.
  */
 import type { Time } from '../../base/async/clock.js';
-import { percentEncode } from '../../frontend/s3/protocol/request-uri.js';
+import { percentEncode } from '../../base/values/percent-encoding.js';
 import { decodeTags, TAGS } from '../../frontend/s3/protocol/tags.js';
 import { digestOf, type Mark } from '../../engine/namespace/api/migration-marks.js';
 import type { ListedVersion, ObjectInfo, ObjectLock } from '../../engine/namespace/api/object-store.js';

@@ -5,10 +5,10 @@
 import type { Semaphore } from '../../base/async/semaphore.js';
 import { must } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { percentEncode } from '../../base/values/percent-encoding.js';
 import type { Hasher } from '../../frontend/s3/hashing/hasher.js';
 import { copiedDescription } from '../../frontend/s3/calls/metadata.js';
 import { decodeTags, objectTags, TAGS } from '../../frontend/s3/protocol/tags.js';
-import { percentEncode } from '../../frontend/s3/protocol/request-uri.js';
 import { originDigest, type OriginRow } from '../../metadata/index/schema/origin-rows.js';
 import { LockError } from '../../engine/namespace/api/locks.js';
 import { MARK_ENTRY, markOf, markText, sourceIdOf } from '../../engine/namespace/api/migration-marks.js';

@@ -42,7 +42,5 @@ export const SILENCE_MS = 60_000;
 export const RETRY_PAUSES_MS = [100, 500, 2000, 5000, 10_000, 20_000] as const;
 /** A command waits for the first requests, and a wrong address should fail soon. */
 export const FIRST_RETRY_PAUSES_MS = [200] as const;
-/** The most that one read of a connection takes. A connection holds about two such pieces. */
-export const READ_BYTES = 256 * 1024;
 /** An object's metadata may be far larger than Node allows by default. */
 export const HEADER_BYTES_MAX = 128 * 1024;

@@ -6,14 +6,14 @@
 import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, type ErrnoName } from '../../base/errors.js';
-import { readBody, type HttpClient } from '../../base/net/http.js';
+import { readBody, HttpClient } from '../../base/net/http.js';
+import { checkCopied, SHARED_READS } from '../../base/net/shared-reads.js';
+import { signHeaders } from '../../base/net/signing.js';
 import { pause } from '../../base/tasks/backoff.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
-import { signHeaders } from '../../frontend/s3/auth/presign.js';
 import { XML_BYTES_MAX } from '../../frontend/s3/protocol/limits.js';
 import { readXml, type XmlElement } from '../../frontend/s3/protocol/xml.js';
 import { renewedKeys, type SourceAccess } from './access.js';
-import { checkCopied, createClient } from './agent.js';
 import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, REDIRECTS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
 import { redirected } from './redirects.js';
 
@@ -173,13 +173,14 @@ export class Source {
       new Map(Object.entries(fields).filter((entry): entry is [string, string] => entry[1] !== undefined));
     const signed = signHeaders(
       method ?? 'GET',
-      { rawPath: path, path, bucket: '', key: '', virtualHost: false, query: defined(query) },
+      { path, query: defined(query) },
       defined({ ...headers, host: this.#url.host, 'x-amz-security-token': sessionToken }),
       { key: { id, secret }, region: this.#region, startSeconds: this.clock.now().seconds },
     );
     const sent = { ...Object.fromEntries(signed.headers), ...(acceptsGzip === true && { 'accept-encoding': 'gzip' }) };
     const options = { method, path: signed.url, headers: sent, maxHeaderSize: HEADER_BYTES_MAX };
-    const client = this.#clients.get(this.#url.origin) ?? createClient(this.#url, this.access.ca);
+    const client =
+      this.#clients.get(this.#url.origin) ?? new HttpClient(this.#url, { ca: this.access.ca, onread: SHARED_READS });
     this.#clients.set(this.#url.origin, client);
     return client.send({ ...options, silenceMs: SILENCE_MS }).catch((thrown: unknown) => {
       throw this.#unreachable(asOperatingError(thrown));

@@ -3,6 +3,8 @@
  * ETag.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
+import { ClientRequest } from 'node:http';
+import { Readable } from 'node:stream';
 import { setMaxListeners } from 'node:events';
 import * as s3 from '@aws-sdk/client-s3';
 import type { Clock } from '../../base/async/clock.js';
@@ -13,8 +15,8 @@ import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
 import { isTransient, storeFailure, statusOf, StoreError } from '../../data/disk/s3/failures.js';
 import { CONTINUE_BYTES_MIN } from '../../data/disk/s3/limits.js';
-import { createSdkClient } from '../../data/disk/s3/s3-client.js';
-import { UploadBody } from '../../data/disk/s3/upload-body.js';
+import { createSdkClient } from '../../data/disk/s3/sdk-client.js';
+import { awaitContinue } from '../../data/disk/s3/upload-body.js';
 import { REPLICA_HEADER } from '../../frontend/s3/events/cause.js';
 import { metadataHeaders, TAG_COUNT } from '../../frontend/s3/calls/metadata.js';
 import { copiedTags, objectTags } from '../../frontend/s3/protocol/tags.js';
@@ -74,17 +76,23 @@ async function* copiesOf(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Buff
   for await (const piece of pieces) yield Buffer.from(piece);
 }
 
-class StreamedBody extends UploadBody {
+/** It waits for "100 Continue", which the SDK does not do with our own agents. */
+class StreamedBody extends Readable {
   constructor(
     private readonly pieces: AsyncGenerator<Buffer, void, undefined>,
     private readonly watchdog: Watchdog,
-    clock: Clock,
+    private readonly clock: Clock,
   ) {
-    super(
-      [],
-      { signal: watchdog.signal, sent: watchdog.progress, received: watchdog.progress, watchQueue: () => undefined },
-      clock,
-    );
+    super({ highWaterMark: 1 });
+  }
+
+  /** The SDK calls this with its request, which it exposes in no other way. */
+  override pipe<T extends NodeJS.WritableStream>(request: T, options?: { end?: boolean | undefined }): T {
+    if (!(request instanceof ClientRequest)) return super.pipe(request, options);
+    void awaitContinue(request, this.clock, this.watchdog.progress).then((isWanted) => {
+      if (isWanted && !request.destroyed) super.pipe(request, options);
+    });
+    return request;
   }
 
   override _read(): void {

@@ -76,3 +76,10 @@ export const RECORD_GAP_BYTES_MAX = 128 * KiB;
 
 /** A probe asks a store whether it takes writes if its last answer is this old. */
 export const STORE_SPACE_AGE_MS = 30_000;
+
+/** A smaller record for a store is left to the garbage collector. */
+export const POOLED_RECORD_BYTES_MIN = 32 * KiB;
+/** The free buffers of one size that are kept for such records while they are in use. Four blobs of 2+1 fit. */
+export const RECORD_POOL_BYTES_MAX = 50 * MiB;
+/** The headers of records on stores that are kept, at 4 KiB each, so that a read within a record is one request. */
+export const KEPT_HEADERS_MAX = 1024;

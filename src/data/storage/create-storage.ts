@@ -179,6 +179,10 @@ class BlobStorage implements Storage {
     });
   }
 
+  get hasStores(): boolean {
+    return this.#pool.space.dataMembers().some(({ disk }) => disk?.remote);
+  }
+
   #nextBlobId(): BlobId {
     const serial = this.#blobs++;
     return makeBlobId(this.#pool.options.epoch, serial);

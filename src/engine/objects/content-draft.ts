@@ -40,6 +40,7 @@ import type { WriteBack } from '../namespace/write/write-back.js';
 import type { DraftBuffers } from './draft-buffers.js';
 import { summaryOf } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
+import type { SharedBlobs, SmallObject } from './shared-blobs.js';
 
 export interface DraftOptions extends Pick<
   NamespaceDependencies,
@@ -49,6 +50,7 @@ export interface DraftOptions extends Pick<
   readonly storage: Pick<Storage, 'smallBytesMax'>;
   readonly writeBack: Pick<WriteBack, 'room'>;
   readonly buffers: DraftBuffers;
+  readonly sharedBlobs: SharedBlobs;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
 }
 
@@ -172,10 +174,21 @@ export class ContentDraft implements OwnDraft {
   }
 
   async #storeBlob(data: Uint8Array, offset: number): Promise<void> {
-    const { writer, writeBack } = this.#options;
-    await writeBack.room(data.length, this.storageClass);
-    const stored = await writer.store(data, this.storageClass, offset + data.length >= OBJECT_DIRECT_BYTES_MIN);
-    await this.#register(stored, offset, data.length);
+    const { writer, writeBack, sharedBlobs } = this.#options;
+    const bytes = data.length;
+    await writeBack.room(bytes, this.storageClass);
+    const storeAlone = async (): Promise<void> => {
+      const stored = await writer.store(data, this.storageClass, offset + bytes >= OBJECT_DIRECT_BYTES_MIN);
+      await this.#register(stored, offset, bytes);
+    };
+    if (offset > 0 || !sharedBlobs.takes(bytes)) return storeAlone();
+    const attach: SmallObject['attach'] = (change, blob, blobOffset) =>
+      this.#attach(change, { kind: 'blob', offset, bytes, blob, blobOffset });
+    return sharedBlobs.store({ data, attach, storeAlone }, this.storageClass);
+  }
+
+  async #attach(change: MetadataTransaction, extent: Extent): Promise<void> {
+    this.#append(change, await this.#inode(change), [extent], extent.offset + extent.bytes);
   }
 
   async #register(stored: StoredBlob, offset: number, bytes: number): Promise<void> {
@@ -184,8 +197,7 @@ export class ContentDraft implements OwnDraft {
     try {
       await metadataStore.change(async (change) => {
         change.registerBlob(blob);
-        const extent = { kind: 'blob', offset, bytes, blob, blobOffset: 0 } as const;
-        this.#append(change, await this.#inode(change), [extent], offset + bytes);
+        await this.#attach(change, { kind: 'blob', offset, bytes, blob, blobOffset: 0 });
       });
     } catch (error) {
       await writer.abandon(stored);

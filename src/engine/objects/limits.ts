@@ -58,3 +58,11 @@ export const FREED_NAMES_MAX = 4096;
 export const EMPTY_DIRECTORIES_MAX = 1000;
 /** A move and a copy to a replication target look this often whether the other has finished with a key. */
 export const FROZEN_POLL_MS = 20;
+
+/** On stores, an object of up to this share of a blob may share its blob with others. */
+export const SHARED_OBJECT_SHARE = 1 / 16;
+/** The objects in such a blob. One transaction creates the inodes of all. */
+export const SHARED_BLOB_OBJECTS_MAX = 32;
+/** Objects wait while this many of those blobs are being written, but at most for this time. */
+export const SHARED_BLOBS_IN_FLIGHT = 2;
+export const SHARED_BLOB_WAIT_MS = 250;

@@ -40,9 +40,11 @@ import { MountVersions } from './mount-versions.js';
 import { Multipart } from './multipart.js';
 import { ObjectChanges, type ObjectChangesOptions } from './object-changes.js';
 import { OpenObject, type OpenObjectOptions } from './open-object.js';
+import { SharedBlobs, type SharedBlobsOptions } from './shared-blobs.js';
 import { findVersion, VersionStore } from './version-store.js';
 
-export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
+export type PoolObjectsOptions = Omit<DraftOptions, 'buffers' | 'sharedBlobs'> &
+  SharedBlobsOptions &
   Omit<OpenObjectOptions, 'fullPieces'> &
   Omit<ObjectChangesOptions, 'now'> & {
     readonly storage: Storage;
@@ -85,6 +87,7 @@ export class PoolObjects implements api.ObjectStore {
     this.#options = {
       ...options,
       buffers: new DraftBuffers({ blobBytesMax: storage.blobBytesMax, uploadMemoryBytes }, clock),
+      sharedBlobs: new SharedBlobs(options),
       fullPieces: { count: 0 },
     };
     this.classes = options.metadataStore.classes;

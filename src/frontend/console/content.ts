@@ -1,8 +1,8 @@
 /** Sends the content of files and objects in such a way that a browser runs none of it. */
 import { ignoreFailure } from '../../base/errors.js';
+import { percentEncode } from '../../base/values/percent-encoding.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { parseRange } from '../s3/operations/ranges.js';
-import { percentEncode } from '../s3/protocol/request-uri.js';
 import type { Content } from './api/route.js';
 import { INERT_HEADERS } from './responses.js';
 

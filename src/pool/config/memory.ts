@@ -19,6 +19,12 @@ const HEAP_BYTES_MAX = 32 * GiB;
  */
 const SEMI_SPACE_BYTES_MIN = 2 * MiB;
 const SEMI_SPACE_BYTES_MAX = 16 * MiB;
+/**
+ * V8 marks the whole heap when it and the buffers have grown by this much. Its default comes to about 8 MiB, or 800
+ * small files. Each step of memory allows one percent.
+ */
+const GROWTH_PERCENT = { min: 60, max: 300 } as const;
+const GROWTH_STEP_BYTES = 16 * MiB;
 /** What a busy daemon and the kernel need besides the two caches. */
 const OTHER_BYTES = 384 * MiB;
 /**
@@ -83,7 +89,8 @@ function within(bytes: number, least: number, most = Infinity): number {
 export const workersWithin = (memoryBytes: number): number =>
   Math.max(1, Math.floor((memoryBytes - OTHER_BYTES) / WORKER_BYTES));
 
-export const isHeapOption = (word: string): boolean => /^--max-(old|semi)-space-size=/.test(word);
+export const isHeapOption = (word: string): boolean =>
+  /^--(max-(old|semi)-space-size|heap-growing-percent)=/.test(word);
 
 /**
  * Returns V8's options for the limits of the heap. The heap takes only what it needs, so several processes may have the
@@ -92,7 +99,14 @@ export const isHeapOption = (word: string): boolean => /^--max-(old|semi)-space-
 export function heapOptions(memoryBytes: number): string[] {
   const oldBytes = within(memoryBytes / 4, HEAP_BYTES_MIN, HEAP_BYTES_MAX);
   const youngBytes = within(memoryBytes / 256, SEMI_SPACE_BYTES_MIN, SEMI_SPACE_BYTES_MAX);
-  return [`--max-old-space-size=${oldBytes / MiB}`, `--max-semi-space-size=${youngBytes / MiB}`];
+  const growth = Math.round(
+    Math.min(GROWTH_PERCENT.max, Math.max(GROWTH_PERCENT.min, memoryBytes / GROWTH_STEP_BYTES)),
+  );
+  return [
+    `--max-old-space-size=${oldBytes / MiB}`,
+    `--max-semi-space-size=${youngBytes / MiB}`,
+    `--heap-growing-percent=${growth}`,
+  ];
 }
 
 /**

@@ -32,10 +32,8 @@ import { environmentWords, takeoverOf, storedDescriptor } from './takeover.js';
  *    space's.
  *  - The young generation is collected only when it is full, and on the main thread. Waking other threads for a
  *    millisecond of work costs as much as the work.
- *  - With the default growth, the whole heap is marked whenever it and the buffers grow by about 8 MiB, which is every
- *    800 small files.
  */
-const HEAP_FLAGS = ['--heap-growing-percent=60', '--no-minor-gc-task', '--no-parallel-scavenge'];
+const HEAP_FLAGS = ['--no-minor-gc-task', '--no-parallel-scavenge'];
 
 /**
  * These flags keep compiled code across idle periods, so that the first request after a pause does not wait for the

@@ -1,21 +1,15 @@
 /** The limits of a daemon's process, each with the reason for its size. */
-import { GiB, MiB } from '../../base/limits.js';
+import { MiB } from '../../base/limits.js';
 
 /** How often the daemon checks whether unused buffers have piled up. */
 export const MEMORY_CHECK_INTERVAL_MS = 250;
 
 /**
- * Buffer memory may grow by this much before a garbage collection starts. A collection takes about 20 ms and makes V8
- * recompile much of the hot code. With 8 MiB, collections were a third of the cost of creating small files.
+ * Buffer memory may grow by this share of the memory before a garbage collection starts, but at least by the second
+ * figure. A collection takes about 20 ms and makes V8 recompile much of the hot code.
  */
-export const MEMORY_GARBAGE_BYTES_MAX = 10 * MiB;
-/**
- * Replaces that on a machine with ample memory, and in the processes of a cluster. Their heaps hold the AWS SDK, so a
- * collection takes several times as long.
- */
-export const AMPLE_GARBAGE_BYTES_MAX = 56 * MiB;
-/** With this much memory, every process has the larger limit. */
-export const AMPLE_MEMORY_BYTES = 2 * GiB;
+export const GARBAGE_SHARE = 1 / 50;
+export const GARBAGE_BYTES_MIN = 10 * MiB;
 
 /** The number of watchdog pings in each watchdog period. All but one of them may be late. */
 export const SIGNS_OF_LIFE_PER_LIMIT = 4;

@@ -1,7 +1,7 @@
 /**
  * Keeps the daemon's memory use low. Buffers of the log and of packed files live just long enough to leave V8's young
- * generation. V8 gives little weight to memory outside its heap, and lets 64 MiB or more of them pile up. This file
- * starts an incremental collection earlier; a blocking one took 20 to 100 ms. Once the daemon is idle, it also returns
+ * generation. V8 gives little weight to memory outside its heap, and lets 64 MiB or more of them pile up. On a small
+ * machine, this file starts an incremental collection earlier. Once the daemon is idle, it also returns
  * the free memory of the V8 and C heaps to the system.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
@@ -9,12 +9,7 @@ import { isDescriptorShortage } from '../../base/async/descriptors.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import {
-  AMPLE_MEMORY_BYTES,
-  AMPLE_GARBAGE_BYTES_MAX,
-  MEMORY_CHECK_INTERVAL_MS,
-  MEMORY_GARBAGE_BYTES_MAX,
-} from './limits.js';
+import { GARBAGE_BYTES_MIN, GARBAGE_SHARE, MEMORY_CHECK_INTERVAL_MS } from './limits.js';
 import { ownMemoryBytes } from './own-memory.js';
 
 /** V8's soft limit for external memory, at which it starts a collection. */
@@ -75,10 +70,11 @@ const ownMemory: ProcessMemory = {
 /** Starts watching the memory. Returns the function that stops it. */
 export function keepMemory(
   clock: Clock,
-  garbageBytes = ownMemoryBytes() < AMPLE_MEMORY_BYTES ? MEMORY_GARBAGE_BYTES_MAX : AMPLE_GARBAGE_BYTES_MAX,
+  garbageBytes = Math.max(GARBAGE_BYTES_MIN, GARBAGE_SHARE * ownMemoryBytes()),
   memory: ProcessMemory = ownMemory,
 ): Cancel {
-  const cancels = [watchBuffers(clock, garbageBytes, memory), restWhenQuiet(clock, memory)];
+  const cancels = [restWhenQuiet(clock, memory)];
+  if (garbageBytes < EXTERNAL_BYTES_LIMIT) cancels.push(watchBuffers(clock, garbageBytes, memory));
   return () => {
     for (const cancel of cancels) cancel();
   };

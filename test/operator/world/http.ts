@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { buffer } from 'node:stream/consumers';
-import { sign, signingKey, stringToSign } from '../../../src/frontend/s3/auth/signature-v4.js';
+import { sign, signingKey, stringToSign } from '../../../src/base/net/signing.js';
 import { sleep } from '../../support/pool.js';
 import { HANG_MS } from '../claims.js';
 

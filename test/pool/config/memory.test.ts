@@ -45,8 +45,8 @@ t.test('OSTRAKA_MEMORY only lowers the figure', async (t) => {
 t.test('the heap and the caches follow the memory', async (t) => {
   const largest = { readCacheBytes: 16 * GiB, uploadMemoryBytes: 16 * GiB };
   t.same([512e6, 16 * GiB].map(heapOptions), [
-    ['--max-old-space-size=176', '--max-semi-space-size=2'],
-    ['--max-old-space-size=4096', '--max-semi-space-size=16'],
+    ['--max-old-space-size=176', '--max-semi-space-size=2', '--heap-growing-percent=60'],
+    ['--max-old-space-size=4096', '--max-semi-space-size=16', '--heap-growing-percent=300'],
   ]);
   t.same(settingsInForce({}, planCaches(512e6, 176 * MiB)), defaultSettings);
   t.has(settingsInForce({}, planCaches(16 * GiB, 4 * GiB)), {

@@ -4,12 +4,12 @@
  */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../../base/async/clock.js';
+import { signHeaders, type Signing } from '../../../base/net/signing.js';
 import type { Peers } from '../../peers/peers.js';
 import type { ConnectionPool } from '../../routing/connection-pool.js';
 import { Forwarding, type StreamedBody } from '../../routing/forwarding.js';
 import type { S3Response } from '../../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../../frontend/s3/api/site.js';
-import { signHeaders, type Signing } from '../../../frontend/s3/auth/presign.js';
 import type { RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
 
 /** These are the console's credentials, describe the browser's connection, or are replaced. */
@@ -96,7 +96,7 @@ export async function forwardForUser(
     }
 
     const pieces: Uint8Array[] = [];
-    for await (const piece of content) pieces.push(piece);
+    for await (const piece of content) pieces.push(Buffer.from(piece));
     return { status, headers: answered, xml: Buffer.concat(pieces).toString(), close };
   } catch (error) {
     forwarding.close();

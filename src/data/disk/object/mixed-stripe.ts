@@ -1,13 +1,14 @@
 /**
  * Stripe I/O for a pool that may have stores. A call whose records are all on local disks goes to the native
- * implementation. Any other call codes in memory with the same native codec, in slices that keep the event loop free,
+ * implementation. Any other call codes in memory with the same native codec, on a thread if the stripe is large,
  * and sends one request for each record.
  */
 import { Buffer } from 'node:buffer';
+import { LRUCache } from 'lru-cache';
 import { must } from '../../../base/assert.js';
 import { systemClock, type Clock } from '../../../base/async/clock.js';
-import type { OperatingError } from '../../../base/errors.js';
-import { KiB, RECORD_PREFIX_BYTES } from '../../../base/limits.js';
+import { type OperatingError, refuse } from '../../../base/errors.js';
+import { RECORD_PREFIX_BYTES } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DiskFile } from '../device/disk.js';
 import { checkCode } from '../device/native-stripe.js';
@@ -22,27 +23,38 @@ import type {
   ShardRecord,
 } from '../device/stripe.js';
 import type { StoreWatch, StripeGeometry, StripeIo } from '../device/stripe.js';
-import { CODING_SLICE_BYTES } from '../limits.js';
+import { CODING_SLICE_BYTES, KEPT_HEADERS_MAX } from '../limits.js';
+import { type RecordBuffer, RecordBuffers } from './record-buffers.js';
 import {
+  fillHeader,
   HEADER_BYTES,
   headerDigest,
   headerOf,
+  type Pause,
+  type ReadMemory,
   recordError,
   RecordReader,
   shardDigest,
   writeRecord,
-  type Pause,
 } from './record-io.js';
 import { SegmentFile } from './segment-file.js';
 import { StripeFetch } from './stripe-fetch.js';
 
-/** The bytes of each shard that are coded in one native call. They stay in the processor's cache. */
-const COLUMN_BYTES = 64 * KiB;
 const zeroBlock = Buffer.alloc(HEADER_BYTES);
 
 /** The shards of a stripe by number. */
 type Shards = (Uint8Array | undefined)[];
 
+/** For some shards: room for a header, and then the shard. */
+type Contents = ReadonlyMap<number, RecordBuffer>;
+
+interface FinishedRecord {
+  readonly record: ShardRecord;
+  readonly content: Buffer;
+}
+
+const shardIn = (contents: Contents, shard: number): Buffer =>
+  must(contents.get(shard), 'it was computed').bytes.subarray(HEADER_BYTES);
 const onStore = ({ file }: ShardRecord): boolean => file instanceof SegmentFile;
 const noShards = ({ k, m }: StripeGeometry): Shards => new Array<undefined>(k + m).fill(undefined);
 const same = (a: Uint8Array, b: Uint8Array): boolean => Buffer.compare(a, b) === 0;
@@ -67,10 +79,12 @@ function isVaried(shard: Uint8Array): boolean {
 export class MixedStripeIo implements StripeIo {
   readonly #native: StripeIo;
   readonly #clock: Clock;
+  readonly #memory: ReadMemory;
 
   constructor(native: StripeIo, clock: Clock = systemClock) {
     this.#native = native;
     this.#clock = clock;
+    this.#memory = { buffers: new RecordBuffers(clock), headers: new LRUCache({ max: KEPT_HEADERS_MAX }) };
   }
 
   async store(
@@ -88,17 +102,16 @@ export class MixedStripeIo implements StripeIo {
       const bytes = data.subarray(shard * shardBytes, (shard + 1) * shardBytes);
       sources[shard] = bytes.length === shardBytes ? bytes : Buffer.concat([bytes], shardBytes);
     }
-    const pause = this.#pauses();
     const wanted = digests === undefined ? records.map(({ shard }) => shard) : [...sources.keys()];
     // The records are copies, because a write that was given up may be sent again after the caller has reused `data`.
-    const contents = await this.#compute(geometry, sources, wanted, pause);
-    const computed: number[] = [];
-    for (const [shard, seed] of digests?.seeds.entries() ?? []) {
-      computed.push(shardDigest(seed, must(contents.get(shard), 'all shards').subarray(HEADER_BYTES)));
-      await pause(shardBytes);
-    }
-    digests?.computed(computed);
-    return this.#write(records, contents, watch);
+    const contents = await this.#compute(geometry, sources, wanted);
+    const finished = await this.#finish(records, contents);
+    const digestOf = (seed: number, shard: number): number => {
+      const own = finished.find(({ record }) => record.shard === shard && record.seed === seed);
+      return own === undefined ? shardDigest(seed, shardIn(contents, shard)) : headerDigest(own.content, shardBytes);
+    };
+    digests?.computed(digests.seeds.map(digestOf));
+    return this.#write(finished, contents, watch);
   }
 
   fetch(
@@ -120,7 +133,7 @@ export class MixedStripeIo implements StripeIo {
     hedging?: Hedging,
   ): Promise<ShardFailure[]> {
     checkCode(geometry.k, geometry.m);
-    return new StripeFetch(geometry, records, offset, out).run(this.#pauses(), hedging);
+    return new StripeFetch(geometry, records, offset, out, this.#memory).run(this.#pauses(), hedging);
   }
 
   async remake(
@@ -129,7 +142,7 @@ export class MixedStripeIo implements StripeIo {
     targets: readonly ShardRecord[],
   ): Promise<Remade> {
     if (![...sources, ...targets].some(onStore)) return this.#native.remake(geometry, sources, targets);
-    const readers = sources.map((record) => new RecordReader(record, geometry.shardBytes));
+    const readers = sources.map((record) => new RecordReader(record, geometry.shardBytes, this.#memory));
     const untried = [...readers];
     const good = noShards(geometry);
     const readOne = async (): Promise<boolean> => {
@@ -144,8 +157,10 @@ export class MixedStripeIo implements StripeIo {
     const enough = (await Promise.all(Array.from({ length: geometry.k }, readOne))).every(Boolean);
     if (!enough) return { sources: failuresOf(readers), targets: [], enough };
     const wanted = targets.map(({ shard }) => shard);
-    const contents = await this.#compute(geometry, good, wanted, this.#pauses());
-    return { sources: failuresOf(readers), targets: await this.#write(targets, contents), enough };
+    const contents = await this.#compute(geometry, good, wanted);
+    for (const reader of readers) reader.release();
+    const finished = await this.#finish(targets, contents);
+    return { sources: failuresOf(readers), targets: await this.#write(finished, contents), enough };
   }
 
   async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<ScannedRange> {
@@ -178,12 +193,15 @@ export class MixedStripeIo implements StripeIo {
   /** Local records are verified natively, which reads them from the media. */
   async verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]> {
     if (!records.some(onStore)) return this.#native.verify(geometry, records);
-    const readers = records.filter(onStore).map((record) => new RecordReader(record, geometry.shardBytes));
+    const readers = records
+      .filter(onStore)
+      .map((record) => new RecordReader(record, geometry.shardBytes, this.#memory));
     const local = records.filter((record) => !onStore(record));
     const [failures] = await Promise.all([
       this.#native.verify(geometry, local),
       ...readers.map((reader) => reader.whole()),
     ]);
+    for (const reader of readers) reader.release();
     return [...failures, ...failuresOf(readers)];
   }
 
@@ -201,8 +219,8 @@ export class MixedStripeIo implements StripeIo {
     if (good.length < k) return undefined;
     const sources = noShards(geometry);
     for (const { shard, bytes } of good.slice(0, k)) sources[shard] = bytes;
-    const contents = await this.#compute(geometry, sources, [...sources.keys()], this.#pauses());
-    const computed = (shard: number): Buffer => must(contents.get(shard), 'all shards').subarray(HEADER_BYTES);
+    const contents = await this.#compute(geometry, sources, [...sources.keys()]);
+    const computed = (shard: number): Buffer => shardIn(contents, shard);
     const isZero = (bytes: Buffer): boolean => bytes[0] === 0 && same(bytes.subarray(1), bytes.subarray(0, -1));
     const shards = good.map(({ shard, bytes }) => ({
       shard,
@@ -218,46 +236,40 @@ export class MixedStripeIo implements StripeIo {
     return { shards, patterned, digests: seeds.map((seed, shard) => shardDigest(seed, computed(shard))) };
   }
 
-  /**
-   * Returns a new buffer for each wanted shard: room for a header, and then the shard, which is copied or computed from
-   * `sources`.
-   */
-  async #compute(
-    { k, m, shardBytes }: StripeGeometry,
-    sources: Shards,
-    wanted: readonly number[],
-    pause: Pause,
-  ): Promise<Map<number, Buffer>> {
+  /** Each wanted shard is copied or computed from `sources`. */
+  async #compute({ k, m, shardBytes }: StripeGeometry, sources: Shards, wanted: readonly number[]): Promise<Contents> {
     checkCode(k, m);
-    const contents = new Map(wanted.map((shard) => [shard, Buffer.allocUnsafeSlow(HEADER_BYTES + shardBytes)]));
-    for (let at = 0; at < shardBytes; at += COLUMN_BYTES) {
-      const from = sources.map((source) => source?.subarray(at, at + COLUMN_BYTES));
-      const targets = from.map((source, shard) => {
-        const target = contents.get(shard)?.subarray(HEADER_BYTES + at, HEADER_BYTES + at + COLUMN_BYTES);
-        if (source === undefined) return target;
-        target?.set(source);
-        return undefined;
-      });
-      if (targets.some((target) => target !== undefined)) nativeIo().rebuild(k, m, from, targets);
-      await pause(COLUMN_BYTES * k);
-    }
+    const { buffers } = this.#memory;
+    const contents = new Map([...new Set(wanted)].map((shard) => [shard, buffers.take(HEADER_BYTES + shardBytes)]));
+    const targets = sources.map((_, shard) => contents.get(shard)?.bytes.subarray(HEADER_BYTES));
+    const result = await nativeIo().fillShards(k, m, sources, targets, k * shardBytes > CODING_SLICE_BYTES);
+    if (result < 0) refuse('ENOMEM', 'there is not enough memory to encode data');
     return contents;
   }
 
-  async #write(
-    records: readonly ShardRecord[],
-    contents: ReadonlyMap<number, Buffer>,
-    watch?: StoreWatch,
-  ): Promise<ShardFailure[]> {
-    const late = new Map<number, () => void>();
-    const writes = records.map(async (record) => {
-      const { shard } = record;
+  /** Gives each record its header. */
+  async #finish(records: readonly ShardRecord[], contents: Contents): Promise<FinishedRecord[]> {
+    const pause = this.#pauses();
+    const finished: FinishedRecord[] = [];
+    for (const record of records) {
+      const { bytes } = must(contents.get(record.shard), 'it was computed');
       // A shard can have two targets, which differ in their headers.
-      const shared = records.some((other) => other !== record && other.shard === shard);
-      const content = must(contents.get(shard), 'it was computed');
+      const isTaken = finished.some(({ content }) => content === bytes);
+      const content = isTaken ? Buffer.from(bytes) : bytes;
+      fillHeader(record, content);
+      finished.push({ record, content });
+      await pause(content.length);
+    }
+    return finished;
+  }
+
+  async #write(finished: readonly FinishedRecord[], contents: Contents, watch?: StoreWatch): Promise<ShardFailure[]> {
+    const late = new Map<number, () => void>();
+    const writes = finished.map(async ({ record, content }) => {
+      const { shard } = record;
       const error = await new Promise<OperatingError | undefined>((resolve, reject) => {
         late.set(shard, () => resolve(recordError(record, 'ETIME', 'was not written in time')));
-        writeRecord(record, shared ? Buffer.from(content) : content).then(resolve, reject);
+        writeRecord(record, content).then(resolve, reject);
       });
       late.delete(shard);
       return error === undefined ? [] : [{ shard, error }];
@@ -269,7 +281,11 @@ export class MixedStripeIo implements StripeIo {
       },
     });
     try {
-      return (await Promise.all(writes)).flat();
+      const failures = (await Promise.all(writes)).flat();
+      for (const [shard, buffer] of contents) {
+        if (failures.every((failure) => failure.shard !== shard)) buffer.release();
+      }
+      return failures;
     } finally {
       ended?.();
     }

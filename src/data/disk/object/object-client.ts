@@ -27,6 +27,13 @@ export interface ListOptions {
   readonly limit?: number;
 }
 
+export interface ReadRange {
+  readonly offset: number;
+  readonly bytes: number;
+  /** Memory of at least that size, which the result may use. Nothing writes to it once the read has succeeded. */
+  readonly into?: Buffer | undefined;
+}
+
 export interface ListedPage {
   /** In the order of their keys. */
   readonly objects: readonly ListedObject[];
@@ -51,13 +58,13 @@ export interface ObjectClient {
   space?(): Promise<StoreSpace | undefined>;
   /**
    * Creates an object, which is durable when this resolves. An attempt that timed out may still arrive later, so a
-   * caller must never write two different contents under one key.
+   * caller must never write two different contents under one key. It may reuse the buffers after a success.
    * @throws OperatingError EEXIST if the key has other content. A store that ignores conditional writes cannot detect
    * this.
    */
   create(key: string, content: readonly Uint8Array[]): Promise<void>;
   /** Reads a range, or the whole object. The result is shorter than the range only at the end of the object. */
-  read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal): Promise<Buffer>;
+  read(key: string, range?: ReadRange, signal?: AbortSignal): Promise<Buffer>;
   /** Deletes objects. A missing one is no error. */
   delete(keys: readonly string[]): Promise<void>;
   list(options: ListOptions): Promise<ListedPage>;

@@ -3,11 +3,13 @@
  * layout.
  */
 import { Buffer } from 'node:buffer';
+import type { LRUCache } from 'lru-cache';
 import { asOperatingError, OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import { frameTable, type ShardRecord } from '../device/stripe.js';
 import { RECORD_GAP_BYTES_MAX } from '../limits.js';
+import type { RecordBuffer, RecordBuffers } from './record-buffers.js';
 import { SegmentFile } from './segment-file.js';
 
 /** A record's header takes one block. */
@@ -46,13 +48,17 @@ export function shardDigest(seed: number, shard: Uint8Array): number {
   return headerDigest(headerOf(new Uint8Array(), seed, shard), shard.length);
 }
 
+/** @param content room for the header, and then the shard */
+export function fillHeader({ prefix, seed }: ShardRecord, content: Buffer): void {
+  headerOf(prefix, seed, content.subarray(HEADER_BYTES)).copy(content);
+}
+
 /**
- * Fills in the header of a record and writes it. Resolves with the error, if there is one.
- * @param content room for the header, and then the shard. It must never change afterwards.
+ * Resolves with the error, if there is one.
+ * @param content the header and the shard. After an error it must never change.
  */
 export async function writeRecord(record: ShardRecord, content: Buffer): Promise<OperatingError | undefined> {
-  const { file, offset, prefix, seed, digest } = record;
-  headerOf(prefix, seed, content.subarray(HEADER_BYTES)).copy(content);
+  const { file, offset, digest } = record;
   if (digest !== undefined && digest !== headerDigest(content, content.length - HEADER_BYTES)) {
     return new OperatingError('EILSEQ', 'the shard does not match its digest');
   }
@@ -65,6 +71,12 @@ export async function writeRecord(record: ShardRecord, content: Buffer): Promise
   }
 }
 
+/** What the reads of a pool share. */
+export interface ReadMemory {
+  readonly buffers: RecordBuffers;
+  readonly headers: LRUCache<string, Buffer>;
+}
+
 /** Reads frames of one record, each at most once, and hands out only those that it has verified (I6). */
 export class RecordReader {
   /** For each frame that was asked for: its bytes, or whether it is still being read or is bad. */
@@ -72,10 +84,13 @@ export class RecordReader {
   /** The first thing that was found wrong. */
   failure: OperatingError | undefined;
   readonly #shardBytes: number;
+  readonly #held: RecordBuffer[] = [];
+  #running = 0;
 
   constructor(
     readonly record: ShardRecord,
     shardBytes: number,
+    private readonly memory?: ReadMemory,
   ) {
     this.#shardBytes = shardBytes;
   }
@@ -92,9 +107,9 @@ export class RecordReader {
     }
     const from = first * FRAME_BYTES;
     const bytes = Math.min(end * FRAME_BYTES, this.#shardBytes) - from;
+    this.#running++;
     try {
       const [header, content] = await this.#request(from, bytes);
-      this.#checkHeader(header);
       const crcs = content.length === 0 ? [] : nativeIo().frameCrcs(content, this.record.seed >>> 0, first);
       for (let index = 0; index < end - first; index++) {
         const frame = content.subarray(index * FRAME_BYTES, (index + 1) * FRAME_BYTES);
@@ -113,17 +128,47 @@ export class RecordReader {
       const error = asOperatingError(thrown, { disk: this.record.file.disk.directory });
       for (let frame = 0; frame < framesOf(this.#shardBytes); frame++) this.#fail(error, frame);
       return undefined;
+    } finally {
+      this.#running--;
     }
   }
 
-  /** Reads the header and a range of the shard. */
+  /** Returns the memory, unless a read is still in progress. The frames must not be used afterwards. */
+  release(): void {
+    if (this.#running > 0) return;
+    for (const buffer of this.#held.splice(0)) buffer.release();
+  }
+
+  /** Reads a range of the shard. Returns it with the verified header. */
   async #request(from: number, bytes: number): Promise<[Buffer, Buffer]> {
-    const { file, offset } = this.record;
-    const read = (within: number, count: number): Promise<Buffer> =>
-      file instanceof SegmentFile ? file.readObject(offset, within, count) : file.read(offset + within, count);
-    if (from > RECORD_GAP_BYTES_MAX) return Promise.all([read(0, HEADER_BYTES), read(HEADER_BYTES + from, bytes)]);
-    const both = await read(0, HEADER_BYTES + from + bytes);
+    const { file, prefix, digest } = this.record;
+    // The prefix names the record's place, and the digest ties the header to the index.
+    const isKept = file instanceof SegmentFile && digest !== undefined && bytes < this.#shardBytes;
+    const key = isKept ? `${digest} ${Buffer.from(prefix).toString('latin1')}` : undefined;
+    const known = key === undefined ? undefined : this.memory?.headers.get(key);
+    if (known !== undefined) return [known, await this.#readRange(HEADER_BYTES + from, bytes)];
+
+    const [header, content] = await this.#readWithHeader(from, bytes);
+    this.#checkHeader(header);
+    if (key !== undefined) this.memory?.headers.set(key, Buffer.from(header));
+    return [header, content];
+  }
+
+  async #readWithHeader(from: number, bytes: number): Promise<[Buffer, Buffer]> {
+    if (from > RECORD_GAP_BYTES_MAX) {
+      return Promise.all([this.#readRange(0, HEADER_BYTES), this.#readRange(HEADER_BYTES + from, bytes)]);
+    }
+    const both = await this.#readRange(0, HEADER_BYTES + from + bytes);
     return [both.subarray(0, HEADER_BYTES), both.subarray(HEADER_BYTES + from)];
+  }
+
+  async #readRange(within: number, bytes: number): Promise<Buffer> {
+    const { file, offset } = this.record;
+    if (!(file instanceof SegmentFile)) return file.read(offset + within, bytes);
+    const buffer = this.memory?.buffers.take(bytes);
+    const content = await file.readObject(offset, within, bytes, buffer?.bytes);
+    if (buffer !== undefined) this.#held.push(buffer);
+    return content;
   }
 
   #checkHeader(header: Buffer): void {

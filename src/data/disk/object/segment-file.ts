@@ -31,7 +31,7 @@ export class SegmentFile extends ObjectFile {
     return content.every((byte) => byte === 0) ? Promise.resolve() : this.put(offset, content);
   }
 
-  /** Like `write`, without a copy. `content` must never change afterwards. */
+  /** Like `write`, without a copy. `content` must not change unless the call has succeeded. */
   async put(offset: number, content: Uint8Array): Promise<void> {
     this.checkWritable();
     assert(content.length <= STORE_RECORD_BYTES_MAX, () => `a record of ${content.length} bytes`);
@@ -44,8 +44,8 @@ export class SegmentFile extends ObjectFile {
   }
 
   /** Reads from `within` the object at `offset`, in one request. The result is empty if there is no such object. */
-  async readObject(offset: number, within: number, bytes: number): Promise<Buffer> {
-    return (await this.store.read(pieceKey(this.path, offset), { offset: within, bytes })) ?? Buffer.alloc(0);
+  async readObject(offset: number, within: number, bytes: number, into?: Buffer): Promise<Buffer> {
+    return (await this.store.read(pieceKey(this.path, offset), { offset: within, bytes, into })) ?? Buffer.alloc(0);
   }
 
   async read(offset: number, bytes: number): Promise<Buffer> {

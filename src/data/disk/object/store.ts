@@ -8,7 +8,7 @@ import type { StoreSpace } from '../../../base/data/store-space.js';
 import { noTraffic, type Transfers } from '../../../base/data/traffic.js';
 import { asOperatingError, type ErrnoName, ignoreFailure, isErrno, OperatingError } from '../../../base/errors.js';
 import type { DiskHealth } from '../device/disk.js';
-import type { ListedPage, ListOptions, ObjectClient } from './object-client.js';
+import { type ListedPage, type ListOptions, type ObjectClient, type ReadRange } from './object-client.js';
 import { STORE_SPACE_AGE_MS } from '../limits.js';
 
 /** A store that has refused a write counts as full for this long, unless it takes one of that size. */
@@ -85,7 +85,7 @@ export class Store {
     this.#client.close();
   }
 
-  /** `content` must never change, because the client may send it again after this call has failed. */
+  /** `content` must not change unless the call succeeds, because the client may still be sending it. */
   async create(key: string, content: Uint8Array): Promise<void> {
     try {
       await this.#call('writeErrors', () => this.#client.create(key, [content]), this.traffic.write);
@@ -110,7 +110,7 @@ export class Store {
   }
 
   /** Resolves with undefined if the object does not exist. */
-  async read(key: string, range?: { readonly offset: number; readonly bytes: number }): Promise<Buffer | undefined> {
+  async read(key: string, range?: ReadRange): Promise<Buffer | undefined> {
     const read = (): Promise<Buffer | undefined> =>
       this.#client.read(key, range).catch((thrown: unknown) => {
         if (asOperatingError(thrown).code !== 'ENOENT') throw thrown;

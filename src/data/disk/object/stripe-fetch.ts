@@ -13,7 +13,7 @@ import {
   type StripeGeometry,
   TooFewShards,
 } from '../device/stripe.js';
-import { recordError, RecordReader, type Pause } from './record-io.js';
+import { recordError, RecordReader, type Pause, type ReadMemory } from './record-io.js';
 
 /** The part of the range that lies in one frame of a data shard. */
 interface Wanted {
@@ -44,9 +44,15 @@ export class StripeFetch {
   readonly #late = new Set<RecordReader>();
   #wake: () => void = () => undefined;
 
-  constructor(geometry: StripeGeometry, records: readonly ShardRecord[], offset: number, out: Uint8Array) {
+  constructor(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    offset: number,
+    out: Uint8Array,
+    memory: ReadMemory,
+  ) {
     this.#geometry = geometry;
-    this.#readers = records.map((record) => new RecordReader(record, geometry.shardBytes));
+    this.#readers = records.map((record) => new RecordReader(record, geometry.shardBytes, memory));
     this.#wanted = wantedFrames(geometry.shardBytes, offset, out);
   }
 
@@ -72,6 +78,7 @@ export class StripeFetch {
       const paused = pause(FRAME_BYTES);
       if (paused !== undefined) await paused;
     }
+    for (const reader of this.#readers) reader.release();
     return failures;
   }
 
@@ -96,8 +103,8 @@ export class StripeFetch {
   /** Those of `wanted` that neither their own shard nor k others have. */
   #lacking(wanted: readonly Wanted[], has: (reader: RecordReader, frame: number) => boolean): Wanted[] {
     return wanted.filter(({ shard, frame }) => {
-      const having = this.#readers.filter((reader) => has(reader, frame));
-      return having.length < this.#geometry.k && !having.some(({ record }) => record.shard === shard);
+      if (this.#readers.some((reader) => reader.record.shard === shard && has(reader, frame))) return false;
+      return this.#readers.filter((reader) => has(reader, frame)).length < this.#geometry.k;
     });
   }
 

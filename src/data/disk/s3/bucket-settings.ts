@@ -2,14 +2,10 @@
  * Finds the settings of a bucket that would harm a pool: versions that keep deleted data, Object Lock, and rules that
  * remove objects.
  */
-import {
-  GetBucketLifecycleConfigurationCommand,
-  GetBucketVersioningCommand,
-  GetObjectLockConfigurationCommand,
-  type LifecycleRule,
-  type S3Client,
-} from '@aws-sdk/client-s3';
+import type { LifecycleRule, TransitionStorageClass } from '@aws-sdk/client-s3';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import type { AnswerElement } from './answers.js';
+import type { BucketHttp } from './bucket-http.js';
 import { isTransient, isUnsupported, statusOf } from './failures.js';
 import { isArchive } from './listed.js';
 import type { Requests } from './requests.js';
@@ -22,14 +18,35 @@ export function askSetting<T>(
   requests: Requests,
   request: (how: { abortSignal: AbortSignal }) => Promise<T>,
 ): Promise<Setting<T>> {
-  return requests
-    .run(({ signal }) => request({ abortSignal: signal }))
-    .catch((thrown: unknown) => {
-      const error = asOperatingError(thrown);
-      const status = statusOf(error);
-      if (status === undefined || isTransient(error)) throw error;
-      return [404, 405, 501].includes(status) || isUnsupported(error) ? undefined : 'unknown';
-    });
+  return requests.run(({ signal }) => request({ abortSignal: signal })).catch(refusedSetting);
+}
+
+function refusedSetting(thrown: unknown): Setting<never> {
+  const error = asOperatingError(thrown);
+  const status = statusOf(error);
+  if (status === undefined || isTransient(error)) throw error;
+  return [404, 405, 501].includes(status) || isUnsupported(error) ? undefined : 'unknown';
+}
+
+/** Returns those parts of a rule that this file looks at, in the form of the SDK. */
+function ruleOf(rule: AnswerElement): LifecycleRule {
+  const outer = rule.first('Filter');
+  const filter = outer?.first('And') ?? outer;
+  const tag = filter?.first('Tag');
+  const expiration = rule.first('Expiration');
+  const date = expiration?.textOf('Date');
+  const classes = rule.all('Transition').map((each) => each.textOf('StorageClass') as TransitionStorageClass);
+  return {
+    ID: rule.textOf('ID'),
+    Status: rule.textOf('Status') === 'Enabled' ? 'Enabled' : 'Disabled',
+    Filter: {
+      Prefix: filter?.textOf('Prefix') ?? rule.textOf('Prefix'),
+      Tag: tag && { Key: tag.textOf('Key'), Value: tag.textOf('Value') },
+    },
+    Expiration: { Days: Number(expiration?.textOf('Days') ?? 0), Date: date ? new Date(date) : undefined },
+    Transitions: classes.map((StorageClass) => ({ StorageClass })),
+    NoncurrentVersionExpiration: rule.first('NoncurrentVersionExpiration') && {},
+  };
 }
 
 /**
@@ -62,20 +79,20 @@ export interface BucketPlace {
  * @throws OperatingError if the store fails
  */
 export async function harmfulSetting(
-  sdk: S3Client,
+  http: BucketHttp,
   requests: Requests,
-  { address: disk, bucket: Bucket, prefix }: BucketPlace,
+  { address: disk, prefix }: BucketPlace,
   gaveVersion: boolean,
 ): Promise<OperatingError | undefined> {
-  const ask = <T>(request: (how: { abortSignal: AbortSignal }) => Promise<T>): Promise<T | undefined> =>
-    askSetting(requests, request).then((setting) => (setting === 'unknown' ? undefined : setting));
+  const ask = async (name: string): Promise<AnswerElement | undefined> => {
+    const call = { method: 'GET', query: { [name]: '' } } as const;
+    const setting = await requests.run((attempt) => http.document(call, attempt)).catch(refusedSetting);
+    return setting === 'unknown' ? undefined : setting;
+  };
   const unsuitable = (message: string, hint: string): OperatingError =>
     new OperatingError('ENOTSUP', message, { disk, hint });
-  const [versioning, lifecycle] = await Promise.all([
-    ask((how) => sdk.send(new GetBucketVersioningCommand({ Bucket }), how)),
-    ask((how) => sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), how)),
-  ]);
-  const rules = (lifecycle?.Rules ?? []).flatMap((rule) => {
+  const [versioning, lifecycle] = await Promise.all([ask('versioning'), ask('lifecycle')]);
+  const rules = (lifecycle?.all('Rule') ?? []).map(ruleOf).flatMap((rule) => {
     const scope = scopeOf(rule);
     return scope !== undefined && (prefix.startsWith(scope) || scope.startsWith(prefix))
       ? { rule, coversAll: prefix.startsWith(scope) }
@@ -88,9 +105,9 @@ export async function harmfulSetting(
       'Remove the rule, or limit it to other prefixes.',
     );
   }
-  if (versioning === undefined ? !gaveVersion : versioning.Status !== 'Enabled') return undefined;
-  const lock = await ask((how) => sdk.send(new GetObjectLockConfigurationCommand({ Bucket }), how));
-  if (lock?.ObjectLockConfiguration?.Rule?.DefaultRetention !== undefined) {
+  if (versioning === undefined ? !gaveVersion : versioning.textOf('Status') !== 'Enabled') return undefined;
+  const lock = await ask('object-lock');
+  if (lock?.first('Rule')?.first('DefaultRetention') !== undefined) {
     return unsuitable(
       "the bucket's Object Lock retains new objects, so deleted data keeps its space",
       'Use a bucket without Object Lock.',

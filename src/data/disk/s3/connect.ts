@@ -1,5 +1,5 @@
 /**
- * Creates the client of an S3 store. The AWS SDK is loaded at the first call, so a pool without stores never pays for
+ * Creates the client of an S3 store. Its code is loaded at the first call, so a pool without stores never pays for
  * it.
  */
 import { readAuthorities } from '../../../base/crypto/authorities.js';
@@ -37,6 +37,8 @@ export async function connectS3(
   const parsed = parseStoreAddress(address);
   const host = parsed.cluster === undefined ? undefined : await readHostAccess(parsed.cluster);
   const ca = parsed.ca === undefined ? host?.ca : await readAuthorities(parsed.ca);
+  // Loading the SDK must not count toward the time limit of the first request.
+  if (host === undefined) await import('./sdk-client.js');
   const { S3ObjectClient } = await import('./s3-client.js');
   return new S3ObjectClient(
     address,

@@ -1,5 +1,4 @@
-/** Sorts what the AWS SDK throws into operating errors, and says which of them are worth another attempt. */
-import type { Buffer } from 'node:buffer';
+/** Sorts the failures of requests into operating errors, and says which of them are worth another attempt. */
 import { isTlsFailure } from '../../../base/crypto/authorities.js';
 import { OperatingError, type ErrnoName } from '../../../base/errors.js';
 import { LOST_OBJECT_MESSAGE } from '../../../base/subcodes.js';
@@ -62,6 +61,9 @@ const UNREACHABLE =
 /** A store's own words are cut to this length. */
 const MESSAGE_CHARACTERS_MAX = 200;
 
+const text = (value: unknown): string =>
+  typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '';
+
 /**
  * Describes the failure of a request. Even a TypeError counts as an operating error here, because the SDK throws those
  * for a store's malformed answer and for odd characters in a credentials file.
@@ -69,13 +71,11 @@ const MESSAGE_CHARACTERS_MAX = 200;
 export function storeFailure(thrown: unknown, disk: string): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
   const error = (thrown ?? {}) as SdkError;
-  const text = (value: unknown): string =>
-    typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '';
   const name = text(error.name);
   const code = text(error.code);
   const message = text(error.message);
   const status = error.$metadata?.httpStatusCode;
-  if (status !== undefined) return refusal(status, name, message, disk);
+  if (status !== undefined) return refusalOf(status, name, message, disk);
   if (code === 'EMFILE' || code === 'ENFILE') {
     return new StoreError(code, 'too many files are open to connect to the store', { disk });
   }
@@ -95,26 +95,15 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   return new StoreError('EIO', `a request to the store failed: ${message || name}`, { disk, transience: 'failed' });
 }
 
-/**
- * Yields the pieces of an answer. A store that meets damage within an object can only close the connection, so that
- * does not make it unreachable. If it is, the next attempt finds that out.
- */
-export async function* piecesOfAnswer(body: AsyncIterable<Buffer>, disk: string): AsyncGenerator<Buffer> {
-  try {
-    yield* body;
-  } catch (thrown) {
-    const error = storeFailure(thrown, disk);
-    if (error.code !== 'ENOTCONN') throw error;
-    throw new StoreError('EIO', 'the answer of the store ended within the object', { disk, transience: 'failed' });
-  }
-}
-
 /** MinIO reports an internal error if its disk fills up during an upload. Only the message gives the cause. */
 function hasFilledUp(name: string, message: string): boolean {
   return name === 'InternalError' && /no space left on device/i.test(message);
 }
 
-function refusal(status: number, name: string, message: string, disk: string): StoreError {
+/** Describes an answer with an error's status, code and message. */
+export function refusalOf(status: number, givenCode: unknown, givenMessage: unknown, disk: string): StoreError {
+  const name = text(givenCode);
+  const message = text(givenMessage);
   const isS3 = !/^(?:Unknown|Error$|\w*(?:Syntax|Type)Error|\d*$)/.test(name);
   const s3Code = isS3 ? name : undefined;
   const answer = isS3 ? `${name}: ${message}` : `HTTP status ${status}`;

@@ -2,6 +2,7 @@
 import type { _Object } from '@aws-sdk/client-s3';
 import { orElse } from '../../../base/errors.js';
 import type { ListedObject } from '../object/object-client.js';
+import type { AnswerElement } from './answers.js';
 
 type Entry = Pick<_Object, 'Size' | 'LastModified' | 'RestoreStatus'> & { readonly StorageClass?: string | undefined };
 
@@ -15,6 +16,22 @@ export function listedObject(
 ): ListedObject {
   const isArchived = isArchive(StorageClass) && RestoreStatus?.RestoreExpiryDate === undefined;
   return { key, bytes: Size, modifiedMs: LastModified?.getTime(), isArchived };
+}
+
+function dateOf(text: string | undefined): Date | undefined {
+  const ms = Date.parse(text ?? '');
+  return Number.isNaN(ms) ? undefined : new Date(ms);
+}
+
+/** Reads an element of a listing of objects. */
+export function entryOf(element: AnswerElement): Entry & Pick<_Object, 'Key'> {
+  return {
+    Key: element.textOf('Key'),
+    Size: Number(element.textOf('Size') ?? 0),
+    LastModified: dateOf(element.textOf('LastModified')),
+    StorageClass: element.textOf('StorageClass'),
+    RestoreStatus: { RestoreExpiryDate: dateOf(element.first('RestoreStatus')?.textOf('RestoreExpiryDate')) },
+  };
 }
 
 /**

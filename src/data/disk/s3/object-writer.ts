@@ -3,13 +3,16 @@
  * What the store then accepts is used for a while, after which the full set is tried again.
  */
 import { Buffer } from 'node:buffer';
+import { hash } from 'node:crypto';
+import type { IncomingHttpHeaders } from 'node:http';
 import zlib from 'node:zlib';
-import { PutObjectCommand, type PutObjectCommandOutput, type S3Client } from '@aws-sdk/client-s3';
 import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { md5Of } from '../../../base/crypto/md5.js';
 import { lengthOf } from '../../../base/data/bytes.js';
+import { crc32c, OPAQUE_ETAG_HEADER } from '../../../base/data/store-writes.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import type { BucketHttp } from './bucket-http.js';
 import { isTransient, statusOf } from './failures.js';
 import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS } from './limits.js';
 import type { Attempt, Requests } from './requests.js';
@@ -40,10 +43,10 @@ function mayRefuseHeader(error: OperatingError, sent: ReadonlySet<Header>): bool
   return error.code === 'EIO' && !isTransient(error) && [400, 501].includes(statusOf(error) ?? 0);
 }
 
-/** Returns the CRC-32 in S3's notation. */
-function crc32Of(content: readonly Uint8Array[]): string {
+/** Returns a CRC in S3's notation. */
+function checksumOf(content: readonly Uint8Array[], crc: typeof crc32c): string {
   const bytes = Buffer.alloc(4);
-  bytes.writeUInt32BE(content.reduce((sum, piece) => (piece.length === 0 ? sum : zlib.crc32(piece, sum)), 0));
+  bytes.writeUInt32BE(content.reduce((sum, piece) => (piece.length === 0 ? sum : crc(piece, sum)), 0));
   return bytes.toString('base64');
 }
 
@@ -52,14 +55,13 @@ export class ObjectWriter {
   readonly #refusedMs = new Map<Header, number>();
 
   constructor(
-    private readonly sdk: S3Client,
+    private readonly http: BucketHttp,
     private readonly requests: Requests,
-    private readonly bucket: string,
     private readonly clock: Clock,
   ) {}
 
   /** @throws OperatingError with the status 412 if the object exists */
-  async put(key: string, content: readonly Uint8Array[], options: WriteOptions = {}): Promise<PutObjectCommandOutput> {
+  async put(key: string, content: readonly Uint8Array[], options: WriteOptions = {}): Promise<IncomingHttpHeaders> {
     const nowMs = this.clock.monotonicMs();
     // Node has CRC-32 since 20.15.
     const large: Header[] = 'crc32' in (zlib as object) ? ['expect', 'crc32'] : ['expect'];
@@ -92,40 +94,47 @@ export class ObjectWriter {
     content: readonly Uint8Array[],
     headers: ReadonlySet<Header>,
     options: WriteOptions,
-  ): Promise<PutObjectCommandOutput> {
+  ): Promise<IncomingHttpHeaders> {
     const bytes = lengthOf(content);
-    // The SDK hashes a buffer with SHA-256 on the event loop. A stream is sent unsigned and uncopied, and its checksum
-    // protects it.
-    const isStreamed = bytes >= CONTINUE_BYTES_MIN;
-    const input = {
-      Bucket: this.bucket,
-      Key: key,
-      ContentLength: bytes,
-      ChecksumCRC32: headers.has('crc32') ? crc32Of(content) : undefined,
-      ContentMD5:
-        (isStreamed || options.needsChecksum === true) && !headers.has('crc32')
-          ? await md5Of(content, this.clock)
-          : undefined,
-      IfNoneMatch: headers.has('condition') ? '*' : undefined,
+    // SHA-256 would block the event loop, so a large body is sent unsigned, and its checksum protects it.
+    const isLarge = bytes >= CONTINUE_BYTES_MIN;
+    const needsMd5 = (isLarge || options.needsChecksum === true) && !headers.has('crc32');
+    const fields = {
+      'content-type': 'application/octet-stream',
+      'x-amz-checksum-crc32': headers.has('crc32') ? checksumOf(content, zlib.crc32) : undefined,
+      'content-md5': needsMd5 ? await md5Of(content, this.clock) : undefined,
+      'if-none-match': headers.has('condition') ? '*' : undefined,
+      expect: headers.has('expect') ? '100-continue' : undefined,
     };
-    const send = async (attempt: Attempt): Promise<PutObjectCommandOutput> => {
-      const body = isStreamed ? new UploadBody(content, attempt, this.clock, options.pace) : undefined;
-      const command = new PutObjectCommand({ ...input, Body: body ?? Buffer.concat(content) });
-      if (headers.has('expect')) {
-        command.middlewareStack.add(
-          (next) => (call) => {
-            (call.request as { headers: Record<string, string> }).headers.Expect = '100-continue';
-            return next(call);
-          },
-          { step: 'build' },
-        );
-      }
-      const answer = await this.sdk.send(command, { abortSignal: attempt.signal });
+    const sha256 = isLarge ? undefined : hash('sha256', Buffer.concat(content));
+    const send = async (attempt: Attempt): Promise<IncomingHttpHeaders> => {
+      const body = new UploadBody(content, this.clock, isLarge ? options.pace : undefined);
+      const answer = await this.http.ask({ method: 'PUT', key, headers: fields, body, sha256 }, attempt);
       // Each upload would wait in vain.
-      if (headers.has('expect') && body?.wasInvited === false) this.#refusedMs.set('expect', this.clock.monotonicMs());
-      return answer;
+      if (headers.has('expect') && !body.wasInvited) this.#refusedMs.set('expect', this.clock.monotonicMs());
+      return answer.headers;
     };
-    if (!isStreamed) await options.pace?.(bytes);
+    if (!isLarge) await options.pace?.(bytes);
     return this.requests.run(send, { uploadBytes: bytes });
+  }
+
+  /**
+   * Works like `put` for the store of a cluster's host. That takes every header, and reads a body that it has refused,
+   * so its answer is never lost.
+   */
+  async putOnHost(
+    key: string,
+    content: readonly Uint8Array[],
+    { pace }: WriteOptions = {},
+  ): Promise<IncomingHttpHeaders> {
+    const headers = {
+      'x-amz-checksum-crc32c': checksumOf(content, crc32c),
+      'if-none-match': '*',
+      [OPAQUE_ETAG_HEADER]: 'yes',
+    };
+    const body = new UploadBody(content, this.clock, pace);
+    const call = { method: 'PUT', key, headers, body } as const;
+    const answer = await this.requests.run((attempt) => this.http.ask(call, attempt), { uploadBytes: body.bytes });
+    return answer.headers;
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Runs the requests to one store: a bounded number at a time, each with a time limit, and again after a transient
- * failure, with exponential backoff and full jitter. The SDK's own retries are off, because they cover neither a
- * stalled body nor a stream.
+ * failure, with exponential backoff and full jitter. The SDK's own retries are off, so these rules hold for its calls
+ * too.
  *
  * An attempt moves when it receives bytes, when its socket takes bytes, and when the peer acknowledges some. A quiet
  * attempt may still be waiting behind other transfers or in a proxy's buffers, so its time limit grows with the bytes

@@ -1,88 +1,45 @@
-/**
- * The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand, because it
- * loads the AWS SDK.
- */
+/** The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand. */
 import { Buffer } from 'node:buffer';
-import {
-  DeleteObjectCommand,
-  DeleteObjectsCommand,
-  GetObjectCommand,
-  ListObjectsV2Command,
-  S3Client,
-} from '@aws-sdk/client-s3';
+import { hash } from 'node:crypto';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { lengthOf } from '../../../base/data/bytes.js';
-import type { StoreSpace } from '../../../base/data/store-space.js';
+import { parseStoreSpace, SPACE_HEADER, type StoreSpace } from '../../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
-import { createAgents } from '../../../base/net/agents.js';
-import { followEndpoint, hostOfPrefix } from '../../../base/net/host-access.js';
-import type { ListedPage, ListOptions } from '../object/object-client.js';
+import { escapeXml } from '../../../base/values/xml-text.js';
+import type { ListedPage, ListOptions, ReadRange } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
-import { backupRisks } from './backup-risks.js';
-import { harmfulSetting } from './bucket-settings.js';
-import { credentialsFor, type StoreCredentials } from './credentials.js';
-import { piecesOfAnswer, statusOf, StoreError } from './failures.js';
+import { type AnswerElement, readContent } from './answers.js';
+import { accessOf, LazySdk } from './bucket-access.js';
+import { BucketHttp, type Call } from './bucket-http.js';
+import { type BucketPlace, harmfulSetting } from './bucket-settings.js';
+import type { StoreCredentials } from './credentials.js';
+import { statusOf } from './failures.js';
 import { BUCKET_SETTINGS_AGE_MS, FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
-import { listedObject, withRestoreStatus } from './listed.js';
-import { ObjectVersions } from './object-versions.js';
+import { entryOf, listedObject, withRestoreStatus } from './listed.js';
 import { ObjectWriter } from './object-writer.js';
 import { Requests, type Attempt } from './requests.js';
-import { askSpace } from './space.js';
+import { UploadBody } from './upload-body.js';
 import type { Risk, VersionedClient, Versions, WriteOptions } from './versioned-client.js';
 
 /** No object of a disk begins with this, so listing it costs the store little. */
 const NO_KEY = 'ostraka.none';
+const S3_NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 
 const ignore = (): void => undefined;
 
-/** The SDK adds fields to the object that it gets. */
-const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({
-  ...keys,
-  ...(sessionToken !== undefined && { sessionToken }),
-});
-
-export function createSdkClient(
-  address: string,
-  { endpoint, region = 'us-east-1', profile, style, cluster, prefix }: StoreAddress,
-  ca: string | undefined,
-  keys: StoreCredentials | undefined,
-): S3Client {
-  // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
-  process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
-  const credentials = keys ? copyOf(keys) : credentialsFor(address, profile, region, systemClock);
-  const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
-  return new S3Client({
-    region,
-    ...(endpoint !== undefined && {
-      endpoint: cluster === undefined ? endpoint : followEndpoint(cluster, hostOfPrefix(prefix), endpoint),
-    }),
-    ...(credentials !== undefined && { credentials }),
-    // An address must mean the same on every machine, whatever its AWS configuration is. The mode "auto" would ask the
-    // metadata service.
-    ignoreConfiguredEndpointUrls: true,
-    useDualstackEndpoint: false,
-    useFipsEndpoint: false,
-    defaultsMode: 'standard',
-    forcePathStyle: style === undefined ? endpoint !== undefined : style === 'path',
-    maxAttempts: 1,
-    retryMode: 'standard',
-    // object-writer.ts sends its own checksum and expectation, and the pool verifies what it reads (I6).
-    requestChecksumCalculation: 'WHEN_REQUIRED',
-    responseChecksumValidation: 'WHEN_REQUIRED',
-    expectContinueHeader: false,
-    cacheMiddleware: true,
-    logger,
-    requestHandler: { ...createAgents({ ca }), logger },
-  });
-}
-
 export class S3ObjectClient implements VersionedClient {
-  readonly versions: Versions;
+  readonly versions: Versions = {
+    protection: async () => (await this.#loadVersions()).protection(),
+    list: async (...call) => (await this.#loadVersions()).list(...call),
+    delete: async (...call) => (await this.#loadVersions()).delete(...call),
+    retain: async (...call) => (await this.#loadVersions()).retain(...call),
+  };
   readonly address: string;
   readonly capacityBytes: number | undefined;
-  readonly #sdk: S3Client;
+  readonly #sdk: LazySdk;
+  readonly #http: BucketHttp;
   readonly #requests: Requests;
-  readonly #bucket: string;
+  readonly #place: BucketPlace;
   readonly #prefix: string;
   readonly #isHostStore: boolean;
   readonly #writer: ObjectWriter;
@@ -102,21 +59,26 @@ export class S3ObjectClient implements VersionedClient {
   ) {
     this.address = address;
     this.capacityBytes = parsed.sizeBytes;
-    this.#sdk = createSdkClient(address, parsed, ca, keys);
-    this.#bucket = parsed.bucket;
+    const given = { address, parsed, ca, keys };
+    this.#sdk = new LazySdk(given);
+    this.#http = new BucketHttp(accessOf(given, this.#sdk));
     this.#isHostStore = parsed.cluster !== undefined;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
-    const ping = (abortSignal: AbortSignal): Promise<unknown> =>
-      this.#sdk.send(new ListObjectsV2Command({ Bucket: this.#bucket, Prefix: this.#prefix + NO_KEY, MaxKeys: 1 }), {
-        abortSignal,
-      });
+    this.#place = { address, bucket: parsed.bucket, prefix: this.#prefix };
+    const query = { 'list-type': '2', prefix: this.#prefix + NO_KEY, 'max-keys': '1' };
+    const ping = (signal: AbortSignal): Promise<unknown> =>
+      this.#http.ask({ method: 'GET', query }, { signal, sent: ignore, received: ignore, watchQueue: ignore });
     this.#requests = new Requests({ address, clock: systemClock, random: systemRandom, timeoutMs, ping });
-    this.#writer = new ObjectWriter(this.#sdk, this.#requests, this.#bucket, systemClock);
-    this.versions = new ObjectVersions(this.#sdk, this.#requests, {
-      address,
-      bucket: this.#bucket,
-      prefix: this.#prefix,
-    });
+    this.#writer = new ObjectWriter(this.#http, this.#requests, systemClock);
+  }
+
+  async #loadVersions(): Promise<Versions> {
+    const { ObjectVersions } = await import('./object-versions.js');
+    return new ObjectVersions(await this.#sdk.client(), this.#requests, this.#place);
+  }
+
+  #document(call: Call): Promise<AnswerElement> {
+    return this.#requests.run((attempt) => this.#http.document(call, attempt));
   }
 
   isAlive(): boolean {
@@ -124,23 +86,24 @@ export class S3ObjectClient implements VersionedClient {
   }
 
   async space(): Promise<StoreSpace | undefined> {
-    return this.#isHostStore
-      ? this.#requests.run(({ signal }) => askSpace(this.#sdk, this.#bucket, signal))
-      : undefined;
+    if (!this.#isHostStore) return undefined;
+    const call = { method: 'HEAD', headers: { [SPACE_HEADER]: 'yes' } } as const;
+    const { headers } = await this.#requests.run((attempt) => this.#http.ask(call, attempt));
+    return parseStoreSpace(headers[SPACE_HEADER]?.toString());
   }
 
   harmfulSetting(): Promise<OperatingError | undefined> {
     const atMs = systemClock.monotonicMs();
     if (this.#settings === undefined || atMs - this.#settings.atMs > BUCKET_SETTINGS_AGE_MS) {
-      const place = { address: this.address, bucket: this.#bucket, prefix: this.#prefix };
-      this.#settings = { atMs, harmful: harmfulSetting(this.#sdk, this.#requests, place, this.#gaveVersion) };
+      this.#settings = { atMs, harmful: harmfulSetting(this.#http, this.#requests, this.#place, this.#gaveVersion) };
     }
     return this.#settings.harmful;
   }
 
   async risks(): Promise<readonly Risk[]> {
-    const place = { address: this.address, bucket: this.#bucket, prefix: this.#prefix };
-    return backupRisks(this.#sdk, this.#requests, place, (await this.versions.protection()).isVersioned);
+    const { backupRisks } = await import('./backup-risks.js');
+    const { isVersioned } = await this.versions.protection();
+    return backupRisks(await this.#sdk.client(), this.#requests, this.#place, isVersioned);
   }
 
   async create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {
@@ -168,16 +131,19 @@ export class S3ObjectClient implements VersionedClient {
   }
 
   async #put(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {
-    const { ETag, VersionId = 'null' } = await this.#writer.put(this.#prefix + key, content, options);
+    const writing = this.#isHostStore
+      ? this.#writer.putOnHost(this.#prefix + key, content, options)
+      : this.#writer.put(this.#prefix + key, content, options);
+    const { etag, 'x-amz-version-id': version = 'null' } = await writing;
     // A gateway's own page may have the status 200 too.
-    if (ETag === undefined) {
+    if (etag === undefined) {
       throw new OperatingError('EIO', 'the answer to a write is not that of an S3 store', {
         disk: this.address,
         path: key,
       });
     }
-    if (this.#gaveVersion !== (VersionId !== 'null')) this.#settings = undefined;
-    this.#gaveVersion = VersionId !== 'null';
+    if (this.#gaveVersion !== (version !== 'null')) this.#settings = undefined;
+    this.#gaveVersion = version !== 'null';
   }
 
   /**
@@ -196,42 +162,17 @@ export class S3ObjectClient implements VersionedClient {
     });
   }
 
-  async read(
-    key: string,
-    range?: { readonly offset: number; readonly bytes: number },
-    signal?: AbortSignal,
-    version?: string,
-  ): Promise<Buffer> {
+  async read(key: string, range?: ReadRange, signal?: AbortSignal, version?: string): Promise<Buffer> {
     // HTTP has no empty range.
     const header = range && `bytes=${range.offset}-${range.offset + Math.max(1, range.bytes) - 1}`;
-    const get = async ({ signal: abortSignal, received }: Attempt): Promise<Buffer> => {
-      const command = new GetObjectCommand({
-        Bucket: this.#bucket,
-        Key: this.#prefix + key,
-        Range: header,
-        VersionId: version,
-      });
-      const { Body, ContentLength, ContentRange } = await this.#sdk.send(command, { abortSignal });
-      // A server may ignore the range, and send the whole object.
-      let position = Number(/^bytes (\d+)-/.exec(ContentRange ?? '')?.[1] ?? 0);
-      const [start, end] = range === undefined ? [0, Infinity] : [range.offset, range.offset + range.bytes];
-      if (position > start) {
-        throw new StoreError('EIO', 'the store sent another range than it was asked for', { disk: this.address });
-      }
-      // Pieces that are copied at once die young. Otherwise only a full collection frees them.
-      const whole = Buffer.allocUnsafe(range === undefined ? 0 : Math.min(range.bytes, ContentLength ?? 0));
-      const pieces: Buffer[] = [];
-      let filled = 0;
-      for await (const piece of piecesOfAnswer(Body as AsyncIterable<Buffer>, this.address)) {
-        received();
-        if (position >= end) break;
-        const wanted = piece.subarray(Math.max(0, start - position), end - position);
-        if (pieces.length === 0 && filled + wanted.length <= whole.length) filled += wanted.copy(whole, filled);
-        else pieces.push(wanted);
-        position += piece.length;
-      }
-      return pieces.length === 0 ? whole.subarray(0, filled) : Buffer.concat([whole.subarray(0, filled), ...pieces]);
-    };
+    const call = {
+      method: 'GET',
+      key: this.#prefix + key,
+      query: { versionId: version },
+      headers: { range: header },
+    } as const;
+    const get = async (attempt: Attempt): Promise<Buffer> =>
+      readContent(await this.#http.send(call, attempt), attempt, this.address, range);
     return this.#requests.run(get, { downloadBytes: range?.bytes, signal }).catch((thrown: unknown) => {
       const error = asOperatingError(thrown);
       if (statusOf(error) === 416) return Buffer.alloc(0);
@@ -252,16 +193,21 @@ export class S3ObjectClient implements VersionedClient {
 
   /** Returns the keys that may still exist. S3 reports the failures of single keys inside a successful answer. */
   async #deleteBatch(keys: readonly string[]): Promise<readonly string[]> {
-    const input = { Bucket: this.#bucket, Delete: { Objects: keys.map((Key) => ({ Key })), Quiet: true } };
+    const objects = keys.map((key) => `<Object><Key>${escapeXml(key)}</Key></Object>`).join('');
+    const xml = Buffer.from(`<Delete xmlns="${S3_NAMESPACE}"><Quiet>true</Quiet>${objects}</Delete>`);
     try {
-      const { Errors = [] } = await this.#requests.run(({ signal }) =>
-        this.#sdk.send(new DeleteObjectsCommand(input), { abortSignal: signal }),
-      );
-      const failed = new Set(Errors.map(({ Key }) => Key));
+      const result = await this.#document({
+        method: 'POST',
+        query: { delete: '' },
+        headers: { 'content-type': 'application/xml', 'content-md5': hash('md5', xml, 'base64') },
+        body: new UploadBody([xml], systemClock),
+        sha256: hash('sha256', xml),
+      });
+      const failed = new Set(result.all('Error').map((error) => error.textOf('Key')));
       return keys.filter((key) => failed.has(key) || failed.has(undefined));
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      // Some stores lack the call, and older ones accept it only with an MD5.
+      // Some stores lack the call.
       if (![400, 405, 501].includes(statusOf(error) ?? 0)) throw error;
       this.#hasBatchDelete = false;
       return keys;
@@ -269,9 +215,8 @@ export class S3ObjectClient implements VersionedClient {
   }
 
   async #deleteOne(key: string): Promise<void> {
-    const input = { Bucket: this.#bucket, Key: key };
     await this.#requests
-      .run(({ signal }) => this.#sdk.send(new DeleteObjectCommand(input), { abortSignal: signal }))
+      .run((attempt) => this.#http.ask({ method: 'DELETE', key }, attempt))
       .catch((thrown: unknown) => {
         if (!isErrno(thrown, 'ENOENT')) throw thrown;
       });
@@ -284,22 +229,24 @@ export class S3ObjectClient implements VersionedClient {
     token,
     limit = KEYS_PER_REQUEST_MAX,
   }: ListOptions): Promise<ListedPage> {
-    const input = {
-      Bucket: this.#bucket,
-      Prefix: this.#prefix + prefix,
-      Delimiter: delimited ? '/' : undefined,
-      StartAfter: after === undefined ? undefined : this.#prefix + after,
-      ContinuationToken: token,
-      MaxKeys: Math.min(limit, KEYS_PER_REQUEST_MAX),
+    const query = {
+      'list-type': '2',
+      prefix: this.#prefix + prefix,
+      delimiter: delimited ? '/' : undefined,
+      'start-after': after === undefined ? undefined : this.#prefix + after,
+      'continuation-token': token,
+      'max-keys': String(Math.min(limit, KEYS_PER_REQUEST_MAX)),
     };
-    const page = await withRestoreStatus((more) =>
-      this.#requests.run(({ signal }) =>
-        this.#sdk.send(new ListObjectsV2Command({ ...input, ...more }), { abortSignal: signal }),
-      ),
-    );
-    const next = page.IsTruncated === true ? page.NextContinuationToken : undefined;
+    const { page, Contents } = await withRestoreStatus(async (more) => {
+      const headers = { 'x-amz-optional-object-attributes': more.OptionalObjectAttributes?.join() };
+      const page = await this.#document({ method: 'GET', query, headers });
+      return { page, Contents: page.all('Contents').map(entryOf) };
+    });
+    const truncated = page.textOf('IsTruncated')?.trim().toLowerCase();
+    const next = truncated === 'true' ? page.textOf('NextContinuationToken') : undefined;
+    const isComplete = truncated === 'false' || (next !== undefined && next !== '' && next !== token);
     // A web page or a partial listing must not pass for the whole content of a disk.
-    if (page.IsTruncated === undefined || (page.IsTruncated && (next === undefined || next === '' || next === token))) {
+    if (!isComplete || !Contents.every(({ Size }) => Number.isSafeInteger(Size))) {
       throw new OperatingError('EIO', 'the store did not answer with a valid listing', {
         disk: this.address,
         hint: 'Check that the endpoint is the S3 API of the store, and that it supports ListObjectsV2.',
@@ -307,16 +254,17 @@ export class S3ObjectClient implements VersionedClient {
     }
     const relative = (key: string | undefined): string[] =>
       // Consoles show a folder by means of an empty object whose key is the prefix itself.
-      key?.startsWith(input.Prefix) === true && key !== this.#prefix ? [key.slice(this.#prefix.length)] : [];
+      key?.startsWith(query.prefix) === true && key !== this.#prefix ? [key.slice(this.#prefix.length)] : [];
     return {
-      objects: (page.Contents ?? []).flatMap((entry) => relative(entry.Key).map((key) => listedObject(key, entry))),
-      prefixes: (page.CommonPrefixes ?? []).flatMap(({ Prefix }) => relative(Prefix)),
+      objects: Contents.flatMap((entry) => relative(entry.Key).map((key) => listedObject(key, entry))),
+      prefixes: page.all('CommonPrefixes').flatMap((each) => relative(each.textOf('Prefix'))),
       next,
     };
   }
 
   close(): void {
     this.#requests.close();
-    this.#sdk.destroy();
+    this.#http.close();
+    this.#sdk.close();
   }
 }

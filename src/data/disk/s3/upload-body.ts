@@ -1,68 +1,70 @@
-/**
- * The body of a large PUT. It reports its progress, and can wait for "100 Continue", which the SDK does not do with our
- * own agents.
- */
-import { ClientRequest } from 'node:http';
-import { Readable } from 'node:stream';
+/** Sends the body of a request to a store. It reports its progress, and can wait for "100 Continue". */
+import type { ClientRequest } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { unacknowledgedBytes } from '../../../base/async/send-queues.js';
+import { lengthOf } from '../../../base/data/bytes.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { CONTINUE_WAIT_MS, PACED_PIECE_BYTES, SEND_PIECE_BYTES } from './limits.js';
 import type { Attempt } from './requests.js';
 import type { WriteOptions } from './versioned-client.js';
 
-export class UploadBody extends Readable {
-  /** Whether the store has answered "100 Continue". */
-  wasInvited = false;
-  readonly #pieces: Uint8Array[] = [];
-  readonly #attempt: Attempt;
-  readonly #clock: Clock;
-  readonly #pace: WriteOptions['pace'];
-
-  constructor(content: readonly Uint8Array[], attempt: Attempt, clock: Clock, pace?: WriteOptions['pace']) {
-    super({ highWaterMark: 1 });
-    const pieceBytes = pace === undefined ? SEND_PIECE_BYTES : PACED_PIECE_BYTES;
-    for (const buffer of content) {
-      for (let at = 0; at < buffer.length; at += pieceBytes) this.#pieces.push(buffer.subarray(at, at + pieceBytes));
-    }
-    this.#pace = pace;
-    this.#attempt = attempt;
-    this.#clock = clock;
-  }
-
-  override _read(): void {
-    this.#attempt.sent();
-    const piece = this.#attempt.signal.aborted ? undefined : this.#pieces.shift();
-    if (piece === undefined || this.#pace === undefined) {
-      this.push(piece ?? null);
-      return;
-    }
-    this.#pace(piece.length)
-      .catch(ignoreFailure)
-      .then(() => this.push(this.#attempt.signal.aborted ? null : piece), ignoreFailure);
-  }
-
-  /** The SDK calls this with its request, which it exposes in no other way. */
-  override pipe<T extends NodeJS.WritableStream>(request: T, options?: { end?: boolean | undefined }): T {
-    if (!(request instanceof ClientRequest)) return super.pipe(request, options);
-    this.#attempt.watchQueue(async () =>
-      request.socket === null ? undefined : unacknowledgedBytes(request.socket, this.#clock),
-    );
-    if (!request.hasHeader('expect')) return super.pipe(request, options);
-    let isDecided = false;
+/** Resolves with whether the body of a request that expects "100 Continue" should be sent. */
+export function awaitContinue(request: ClientRequest, clock: Clock, invited: () => void): Promise<boolean> {
+  return new Promise((resolve) => {
+    const cancel = clock.after(CONTINUE_WAIT_MS, () => resolve(true));
     const decide = (sends: boolean): void => {
       cancel();
-      if (!isDecided && sends && !request.destroyed) super.pipe(request, options);
-      isDecided = true;
+      resolve(sends);
     };
-    const cancel = this.#clock.after(CONTINUE_WAIT_MS, () => decide(true));
     request.once('response', ({ statusCode = 0 }) => decide(statusCode < 300));
     request.once('close', () => decide(false));
     request.once('continue', () => {
-      this.wasInvited = true;
-      this.#attempt.received();
+      invited();
       decide(true);
     });
-    return request;
+  });
+}
+
+export class UploadBody {
+  /** Whether the store has answered "100 Continue". */
+  wasInvited = false;
+  readonly bytes: number;
+
+  constructor(
+    private readonly content: readonly Uint8Array[],
+    private readonly clock: Clock,
+    private readonly pace?: WriteOptions['pace'],
+  ) {
+    this.bytes = lengthOf(content);
+  }
+
+  /** It never rejects, because the request reports every failure. */
+  async send(request: ClientRequest, attempt: Attempt): Promise<void> {
+    const { content, clock, pace } = this;
+    attempt.watchQueue(async () =>
+      request.socket?.remoteAddress ? unacknowledgedBytes(request.socket, clock) : undefined,
+    );
+    const invited = (): void => {
+      this.wasInvited = true;
+      attempt.received();
+    };
+    if (request.hasHeader('expect') && !(await awaitContinue(request, clock, invited))) return;
+
+    const pieceBytes = pace === undefined ? SEND_PIECE_BYTES : PACED_PIECE_BYTES;
+    let leftBytes = this.bytes;
+    if (leftBytes === 0) request.end();
+    for (const buffer of content) {
+      for (let at = 0; at < buffer.length; at += pieceBytes) {
+        const piece = buffer.subarray(at, at + pieceBytes);
+        if (pace !== undefined) await pace(piece.length).catch(ignoreFailure);
+        if (request.destroyed) return;
+        leftBytes -= piece.length;
+        await new Promise<unknown>((resolve) => {
+          if (leftBytes > 0) request.write(piece, resolve);
+          else request.end(piece, () => resolve(undefined));
+        });
+        attempt.sent();
+      }
+    }
   }
 }

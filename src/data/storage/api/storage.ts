@@ -209,6 +209,8 @@ export interface Storage {
    * COMMIT_INLINE_BYTES_MAX.
    */
   readonly smallBytesMax: number;
+  /** Some disks are stores, where each shard costs a request. */
+  readonly hasStores?: boolean;
   /**
    * Encodes `data` as a new blob and writes its shards. Resolves when they are written, but not yet synced. If a disk
    * fails, its shard goes to another disk. A shard is left out only after the offline disks have been recorded in the

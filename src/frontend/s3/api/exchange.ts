@@ -31,9 +31,10 @@ export interface Body {
    * length, the signatures and all digests that the client sent are right, so the caller must publish nothing before
    * that.
    * @param algorithm the checksum to compute if the client sends none
+   * @param etag may take the place of the MD5 in the result, if only a checksum has to be verified
    * @throws S3Error
    */
-  receive(sink: (data: Uint8Array) => Promise<void>, algorithm?: ChecksumAlgorithm): Promise<Digests>;
+  receive(sink: (data: Uint8Array) => Promise<void>, algorithm?: ChecksumAlgorithm, etag?: string): Promise<Digests>;
   /**
    * Returns a small body, such as an XML document, verified like `receive`.
    * @param ownChecksum false if the `x-amz-checksum-…` headers describe something else, as in CompleteMultipartUpload

@@ -28,6 +28,8 @@ export interface S3ServerOptions {
   readonly host: string;
   /** 0 lets the kernel choose. */
   readonly port: number;
+  /** A Unix socket that takes the place of the host and the port. Only this user can reach it. */
+  readonly socket?: string | undefined;
   /** The paths of a certificate chain and its key, in PEM. The server reloads them when they change. */
   readonly tls?: { readonly cert: string; readonly key: string } | undefined;
   /** The name under which BUCKET.NAME addresses a bucket. */
@@ -58,7 +60,7 @@ export interface S3ServerOptions {
   readonly shared?: SharedServing | undefined;
 }
 
-export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls'> & {
+export type ListenAddress = Pick<S3ServerOptions, 'host' | 'port' | 'tls' | 'socket'> & {
   readonly partition?: Pick<PartitionServing, 'socket' | 'url'> | undefined;
 };
 
@@ -68,12 +70,16 @@ export function urlOf({ host, tls, partition }: ListenAddress, realPort: number)
   return partition?.url ?? `${tls === undefined ? 'http' : 'https'}://${hostAndPort(host, realPort)}`;
 }
 
-export function cannotListen({ host, port, partition }: ListenAddress, cause: unknown): OperatingError {
+export function cannotListen({ host, port, socket, partition }: ListenAddress, cause: unknown): OperatingError {
   const { code, message } = asOperatingError(cause);
   const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
-  return new OperatingError(code, `cannot listen on ${partition?.socket ?? hostAndPort(host, port)}: ${reason}`, {
-    cause,
-  });
+  return new OperatingError(
+    code,
+    `cannot listen on ${partition?.socket ?? socket ?? hostAndPort(host, port)}: ${reason}`,
+    {
+      cause,
+    },
+  );
 }
 
 export interface WorkersState {

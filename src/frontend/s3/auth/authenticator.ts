@@ -1,12 +1,13 @@
 /** Finds out how a request is signed, and which user has signed it. */
 import type { Clock } from '../../../base/async/clock.js';
+import { V4_ALGORITHM } from '../../../base/net/signing.js';
 import type { Compat } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes } from '../protocol/request-uri.js';
 import { TOKEN_NAME, type Signed, type SignedRequest } from './credentials.js';
 import { Keyring, type Directory } from './keyring.js';
 import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';
-import { SignatureV4, V4_ALGORITHM, V4_PARAMETERS, type Verified } from './signature-v4.js';
+import { SignatureV4, V4_PARAMETERS, type Verified } from './signature-v4.js';
 
 /**
  * A verified request. The `x-amz-…` parameters of a presigned URL have become headers, and its signature is gone from

@@ -2,10 +2,11 @@
  * Verifies Signature Version 4: in the Authorization header, in a presigned URL, in a form, and on the chunks of a
  * body.
  */
-import { createHmac, hash } from 'node:crypto';
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
+import { sha256, sign, signingKey, stringToSign, V4_ALGORITHM } from '../../../base/net/signing.js';
 import { isoTime } from '../../../base/values/moment.js';
+import { percentEncode, percentEncodePath } from '../../../base/values/percent-encoding.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import {
@@ -14,7 +15,7 @@ import {
   REGION_CHARS_MAX,
   SIGNING_KEYS_KEPT,
 } from '../protocol/limits.js';
-import { percentEncode, percentEncodePath, type RequestUri } from '../protocol/request-uri.js';
+import { type RequestUri } from '../protocol/request-uri.js';
 import {
   expired,
   parseCompactTime,
@@ -29,7 +30,6 @@ import {
 import type { Keyring } from './keyring.js';
 import type { ChunkSigning } from '../api/direct.js';
 
-export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 /** The parameters of a presigned URL's signature. */
 export const V4_PARAMETERS = [
   'X-Amz-Algorithm',
@@ -40,20 +40,7 @@ export const V4_PARAMETERS = [
   'X-Amz-Signature',
 ];
 
-const sha256 = (bytes: string): string => hash('sha256', Buffer.from(bytes, 'latin1'));
-export const sign = (key: Buffer, text: string): string => createHmac('sha256', key).update(text).digest('hex');
 const EMPTY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
-
-/** @param scope DATE/REGION/SERVICE/aws4_request */
-export function signingKey(secret: string, scope: string): Buffer {
-  return scope
-    .split('/')
-    .reduce((key, part) => createHmac('sha256', key).update(part).digest(), Buffer.from(`AWS4${secret}`));
-}
-
-export function stringToSign(timeAndScope: string, canonicalRequest: string): string {
-  return `${V4_ALGORITHM}\n${timeAndScope}\n${sha256(canonicalRequest)}`;
-}
 
 /** The signatures of a body's chunks. Each covers the one before it, and the first covers the request's. */
 export class ChunkSignatures {

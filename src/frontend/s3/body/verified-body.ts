@@ -63,10 +63,10 @@ export class VerifiedBody implements Body {
     return this.#checksum?.algorithm;
   }
 
-  async receive(sink: Sink, algorithm?: ChecksumAlgorithm): Promise<Digests> {
+  async receive(sink: Sink, algorithm?: ChecksumAlgorithm, etag?: string): Promise<Digests> {
     // Such a request would replace an object with an empty one.
     if (this.source.unframed === true) throw new S3Error('MissingContentLength');
-    return this.#receive(sink, true, algorithm);
+    return this.#receive(sink, true, algorithm, etag);
   }
 
   async buffer(bytesMax: number, ownChecksum = true): Promise<Buffer> {
@@ -95,7 +95,12 @@ export class VerifiedBody implements Body {
     }
   }
 
-  async #receive(sink: Sink, ownChecksum: boolean, wanted: ChecksumAlgorithm | undefined): Promise<Digests> {
+  async #receive(
+    sink: Sink,
+    ownChecksum: boolean,
+    wanted: ChecksumAlgorithm | undefined,
+    etag?: string,
+  ): Promise<Digests> {
     assert(!this.#started, 'a body is read once');
     this.#started = true;
     const md5 = md5Of(this.headers);
@@ -108,7 +113,8 @@ export class VerifiedBody implements Body {
       );
     }
     const algorithm = claim?.algorithm ?? wanted;
-    const algorithms: Algorithm[] = ['MD5'];
+    const skipsMd5 = etag !== undefined && md5 === undefined && claim !== undefined;
+    const algorithms: Algorithm[] = skipsMd5 ? [] : ['MD5'];
     if (algorithm !== undefined) algorithms.push(algorithm);
     if (this.#framing.sha256 !== undefined) algorithms.push('SHA256');
     const stream = await this.resources.hasher.open({ algorithms, chunks: this.#framing.signed }, this.bytes);
@@ -118,7 +124,7 @@ export class VerifiedBody implements Body {
       if (this.bytes !== undefined && this.#received !== this.bytes) throw new S3Error('IncompleteBody');
       const trailing = this.#verifyTrailer(trailer);
       this.#verifyDigests(values, md5, claim && { ...claim, value: trailing ?? claim.value });
-      return digestsOf(this.#received, values, algorithm);
+      return digestsOf(this.#received, skipsMd5 ? { ...values, MD5: etag } : values, algorithm);
     } finally {
       stream.close();
     }

@@ -1,9 +1,9 @@
 /** Writes an event in the JSON of Amazon S3, for targets and for listeners. */
 import { Buffer } from 'node:buffer';
+import { percentEncodePath } from '../../../base/values/percent-encoding.js';
 import type { EventRow } from '../../../engine/namespace/api/outbox.js';
 import { versionIdText } from '../../../engine/namespace/api/version-ids.js';
 import { metadataHeaders } from '../calls/metadata.js';
-import { percentEncodePath } from '../protocol/request-uri.js';
 
 /** Names the maker of a change that no S3 request has made. */
 function principalOf({ user, name }: EventRow): string {

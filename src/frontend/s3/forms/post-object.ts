@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
+import { percentEncode, percentEncodePath } from '../../../base/values/percent-encoding.js';
 import type { Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
@@ -13,7 +14,7 @@ import { S3Error } from '../protocol/errors.js';
 import { storedKey } from '../protocol/leading-slashes.js';
 import { FORM_BYTES_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { tagsOfXml } from '../protocol/tags.js';
-import { asBytes, percentEncode, percentEncodePath } from '../protocol/request-uri.js';
+import { asBytes } from '../protocol/request-uri.js';
 import { XML_DECLARATION, element, group, readXml } from '../protocol/xml.js';
 import { FormReader } from './form-reader.js';
 import { checkPolicy, type SizeRange } from './policy.js';

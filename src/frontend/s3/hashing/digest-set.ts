@@ -4,6 +4,7 @@ import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import type { IHasher } from 'hash-wasm';
 import { must } from '../../../base/assert.js';
+import { crc32c } from '../../../base/data/store-writes.js';
 import type { ChecksumAlgorithm } from '../api/exchange.js';
 
 export type Algorithm = ChecksumAlgorithm | 'MD5';
@@ -22,22 +23,21 @@ interface Digest {
   digest(encoding: 'hex'): string;
 }
 
-/** The reversed polynomials. */
-const CASTAGNOLI = 0x82f63b78;
+/** The reversed polynomial. */
 const NVME = '9a6c9329ac4bc9b5';
 
-/** A WebAssembly instance is costly, so all streams share one for each algorithm, and each keeps only its state. */
-let instances: Readonly<Record<'CRC32C' | 'CRC64NVME', IHasher>> | undefined;
+/** A WebAssembly instance is costly, so all streams share one, and each keeps only its state. */
+let crc64: IHasher | undefined;
 let loading: Promise<void> | undefined;
 
 /**
  * Loads the code that a plan needs. If it returns a promise, the caller must await it before it makes a `DigestSet`.
  */
 export function prepare({ algorithms }: DigestPlan): Promise<void> | undefined {
-  if (instances !== undefined || !(algorithms.includes('CRC32C') || algorithms.includes('CRC64NVME'))) return undefined;
+  if (crc64 !== undefined || !algorithms.includes('CRC64NVME')) return undefined;
   loading ??= (async () => {
-    const { createCRC32, createCRC64 } = (await import('hash-wasm')).default;
-    instances = { CRC32C: await createCRC32(CASTAGNOLI), CRC64NVME: await createCRC64(NVME) };
+    const { createCRC64 } = (await import('hash-wasm')).default;
+    crc64 = await createCRC64(NVME);
   })().finally(() => (loading = undefined));
   return loading;
 }
@@ -51,12 +51,11 @@ function sharedDigest(instance: IHasher): Digest {
 }
 
 function createDigest(algorithm: Algorithm): Digest {
-  if (algorithm === 'CRC32C' || algorithm === 'CRC64NVME') {
-    return sharedDigest(must(instances, 'the plan was prepared')[algorithm]);
-  }
-  if (algorithm !== 'CRC32') return createHash(algorithm);
+  if (algorithm === 'CRC64NVME') return sharedDigest(must(crc64, 'the plan was prepared'));
+  if (algorithm !== 'CRC32' && algorithm !== 'CRC32C') return createHash(algorithm);
+  const crc = algorithm === 'CRC32' ? crc32 : crc32c;
   let value = 0;
-  return { update: (data) => (value = crc32(data, value)), digest: () => value.toString(16).padStart(8, '0') };
+  return { update: (data) => (value = crc(data, value)), digest: () => value.toString(16).padStart(8, '0') };
 }
 
 export class DigestSet {

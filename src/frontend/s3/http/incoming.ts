@@ -1,10 +1,16 @@
 /** Reads the headers and the body of an HTTP request. */
 import type { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { freeChunk } from '../../../base/data/free-chunk.js';
+import { ChunkQueue, freePiece } from '../../../base/data/chunk-queue.js';
 import type { Source } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
-import { BODY_QUEUE_BYTES, COLLECTED_BODY_OVERHEAD_BYTES, DISCARD_BYTES_MAX, DISCARD_MS } from '../protocol/limits.js';
+import {
+  BODY_QUEUE_BYTES,
+  COLLECTED_BODY_OVERHEAD_BYTES,
+  DISCARD_BYTES_MAX,
+  DISCARD_MS,
+  VERIFIED_BODY_QUEUE_BYTES,
+} from '../protocol/limits.js';
 import type { Connection } from './connection.js';
 import type { Ticket } from './ticket.js';
 
@@ -29,8 +35,7 @@ export class Incoming implements Source {
   readBytes = 0;
   /** The announced length, with any framing, or Infinity. */
   readonly length: number;
-  #queue: Buffer[] = [];
-  #queuedBytes = 0;
+  readonly #queue = new ChunkQueue(() => this.connection.wake());
   #listening = false;
   #discarding = false;
   #ended: boolean;
@@ -73,9 +78,9 @@ export class Incoming implements Source {
     for (;;) {
       if (this.connection.closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
       if (this.#interrupted) throw new S3Error('IncompleteBody');
-      const data = this.#queue.shift();
+      // Joining takes memory, which a stranger must not get.
+      const data = this.connection.verified ? this.#queue.shift() : this.#queue.shiftChunk();
       if (data !== undefined) {
-        this.#queuedBytes -= data.length;
         // A body that precedes its signature has a fixed deadline, since a client without a key can send it.
         if (this.connection.streaming) this.connection.progress(data.length);
         this.readBytes += data.length;
@@ -103,14 +108,14 @@ export class Incoming implements Source {
   }
 
   free(chunk: Buffer): void {
-    freeChunk(chunk);
+    freePiece(chunk);
   }
 
   /** Drops the rest of the body. Returns false if it has not ended in time. */
   async discard(): Promise<boolean> {
     this.connection.streaming = true;
     this.#discarding = true;
-    this.#queue = [];
+    this.#queue.clear();
     if (this.#ended) return true;
     this.#flow();
     if (!this.unfinished || this.#timedOut || this.connection.inputIgnored) return !this.unfinished;
@@ -134,11 +139,10 @@ export class Incoming implements Source {
         }
         this.#queue.push(data);
         // Each piece counts as at least 1 KiB, since tiny ones cost more memory than their length.
-        this.#queuedBytes += data.length;
-        if (this.#queuedBytes >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) {
+        const bytesMax = this.connection.verified ? VERIFIED_BODY_QUEUE_BYTES : BODY_QUEUE_BYTES;
+        if (this.#queue.bytes > bytesMax || this.#queue.length >= bytesMax / 1024) {
           this.request.pause();
         }
-        this.connection.wake();
       });
       this.request.on('end', () => {
         this.#ended = true;

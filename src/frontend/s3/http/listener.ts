@@ -50,11 +50,24 @@ const HTTP_OPTIONS = {
 
 /** The other end of every connection to a partition's Unix socket. */
 const ROUTER: Peer = { address: '', group: '', isProxy: true };
+/** What a client of another Unix socket counts as. */
+const LOCAL_ADDRESS = '127.0.0.1';
 const TOKEN_BYTES = 12;
 
 export type ListenerOptions = Pick<
   S3ServerOptions,
-  'host' | 'port' | 'tls' | 'limits' | 'trustedProxies' | 'clock' | 'random' | 'log' | 'audit' | 'partition' | 'shared'
+  | 'host'
+  | 'port'
+  | 'socket'
+  | 'tls'
+  | 'limits'
+  | 'trustedProxies'
+  | 'clock'
+  | 'random'
+  | 'log'
+  | 'audit'
+  | 'partition'
+  | 'shared'
 > & {
   /** The time that requests in progress get when the server closes. */
   readonly graceMs?: number;
@@ -170,17 +183,14 @@ class Listener implements S3Server {
   }
 
   async listen(): Promise<void> {
-    const { host, port, log, partition } = this.options;
+    const { host, port, log, partition, socket: path = partition?.socket } = this.options;
     const tcp = this.#tcp;
     if (tcp instanceof Acceptor) return this.#requests.track(tcp.run());
     try {
-      // The caller leads the partition, so an existing socket is that of a dead process.
-      if (partition !== undefined) await rm(partition.socket, { force: true });
-      await once(
-        tcp.listen({ ...(partition === undefined ? { host, port } : { path: partition.socket }), backlog: BACKLOG }),
-        'listening',
-      );
-      if (partition !== undefined) await chmod(partition.socket, 0o600);
+      // The caller owns the pool, so an existing socket is that of a dead process.
+      if (path !== undefined) await rm(path, { force: true });
+      await once(tcp.listen({ ...(path === undefined ? { host, port } : { path }), backlog: BACKLOG }), 'listening');
+      if (path !== undefined) await chmod(path, 0o600);
     } catch (error) {
       await this.close();
       throw cannotListen(this.options, error);
@@ -205,12 +215,13 @@ class Listener implements S3Server {
       socket.write(`${this.#token}\n`);
       return;
     }
+    const remoteAddress = this.options.socket === undefined ? socket.remoteAddress : LOCAL_ADDRESS;
     // A socket that was reset while it waited to be accepted has no address.
-    if (socket.remoteAddress === undefined) {
+    if (remoteAddress === undefined) {
       socket.destroy();
       return;
     }
-    const address = plainAddress(socket.remoteAddress);
+    const address = plainAddress(remoteAddress);
     const connection = this.#connections.add(socket, {
       address,
       group: addressGroup(address),

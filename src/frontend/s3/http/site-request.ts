@@ -1,10 +1,11 @@
 /** Presents a request to a `Site`, and notes what the audit log is to record of it. */
+import { percentEncode } from '../../../base/values/percent-encoding.js';
 import type { Client, Identity } from '../api/caller.js';
 import type { Handler, S3Response } from '../api/exchange.js';
 import type { ScreenedRequest, SiteRequest } from '../api/site.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
-import { parseRequestUri, percentEncode } from '../protocol/request-uri.js';
+import { parseRequestUri } from '../protocol/request-uri.js';
 import type { Incoming } from './incoming.js';
 import type { RequestRecord } from './request-record.js';
 import type { Ticket } from './ticket.js';

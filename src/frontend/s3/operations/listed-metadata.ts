@@ -3,12 +3,12 @@
  * list does not cover those, so each object shows only what the sender could get from HeadObject and GetObjectTagging.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
+import { percentEncode } from '../../../base/values/percent-encoding.js';
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import { decide } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import type { Action } from '../policy/actions.js';
-import { percentEncode } from '../protocol/request-uri.js';
 import { objectTags } from '../protocol/tags.js';
 import { element, group } from '../protocol/xml.js';
 import { CONTENT_HEADERS, metadataHeaders } from '../calls/metadata.js';

@@ -1,4 +1,6 @@
 /** PutObject, and the steps that it shares with the other operations that store content. */
+import { newUuid } from '../../../base/data/ids.js';
+import { OPAQUE_ETAG_HEADER } from '../../../base/data/store-writes.js';
 import type { Bucket, Draft, Metadata, ObjectSummary, PutOptions } from '../../../engine/namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import type { Condition } from '../api/store.js';
@@ -48,6 +50,8 @@ export interface Destination {
   readonly upload?: number;
   /** By default, that of the key's directory. */
   readonly storageClass: number | undefined;
+  /** See `Body.receive`. */
+  readonly etag?: string | undefined;
 }
 
 /** Starts the content of an object or a part. @param bytes the size of the plaintext, if it is known and needs space */
@@ -100,12 +104,16 @@ export async function withBody<T>(
     if (received !== undefined) return await publish(draft, await received);
     const encrypter = key && new Encrypter(draft, key, part);
     let bytes = 0;
-    const digests = await body.receive(async (data) => {
-      bytes += data.length;
-      if (bytes > (body.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
-      checkSize(bytes);
-      await (encrypter ?? draft).write(data);
-    }, algorithm);
+    const digests = await body.receive(
+      async (data) => {
+        bytes += data.length;
+        if (bytes > (body.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
+        checkSize(bytes);
+        await (encrypter ?? draft).write(data);
+      },
+      algorithm,
+      destination.etag,
+    );
     if (encrypter !== undefined) await encrypter.end();
     return await publish(draft, digests);
   } finally {
@@ -118,13 +126,21 @@ export function createdHeaders(bucket: Bucket, stored: ObjectSummary, metadata: 
   return { [VERSION_ID]: createdVersion(stored.version), [EXPIRATION]: expirationOf(bucket, stored, metadata) };
 }
 
+/** Returns a random ETag if the client has asked for one. The suffix keeps others from taking it for an MD5. */
+function opaqueEtag({ request, random }: BucketCall): string | undefined {
+  if (!request.headers.has(OPAQUE_ETAG_HEADER) || !request.body.bytes) return undefined;
+  return `${newUuid(random)}-1`;
+}
+
 export async function putObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const lock = wantedLock(call);
   const metadata = await permitNewObject(call, request.headers, metadataOf(request.headers));
   const key = keyOfNewObject(call);
   const storageClass = wantedClass(call);
-  const precondition = await checkedCondition(call);
+  const etag = key === undefined ? opaqueEtag(call) : undefined;
+  // A pool never expects its key to exist, so an early test would spare nothing.
+  const precondition = etag === undefined ? await checkedCondition(call) : writeCondition(request.headers, request.key);
   const cause = await causeOfReplicable(
     call,
     's3:ReplicateObject',
@@ -132,7 +148,7 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
   );
   return withBody(
     call,
-    { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT, storageClass },
+    { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT, storageClass, etag },
     async (draft, digests) => {
       const options = { owner: fileOwner(call), ...describeContent(digests, key), metadata, precondition, lock, cause };
       const stored = await store.put(bucket, request.key, draft, options);

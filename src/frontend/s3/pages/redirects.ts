@@ -1,6 +1,6 @@
 /** Builds the redirects of a website. A visitor chooses the key, so it must never decide the host. */
+import { percentEncode, percentEncodePath } from '../../../base/values/percent-encoding.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
-import { percentEncode, percentEncodePath } from '../protocol/request-uri.js';
 import type { RoutingRule, Website } from '../website/configuration.js';
 
 /** Encodes only what a URL cannot hold, so that a rule can add a query or a fragment. */

@@ -3,10 +3,11 @@
  * key that the store gets. MinIO keeps them in the prefix and the markers of a listing of objects.
  */
 import { refuse } from '../../../base/errors.js';
+import { percentEncodePath } from '../../../base/values/percent-encoding.js';
 import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { Compat, S3Request } from '../api/exchange.js';
 import { S3Error } from './errors.js';
-import { decodeCopySource, percentEncodePath, type RequestUri } from './request-uri.js';
+import { decodeCopySource, type RequestUri } from './request-uri.js';
 
 export const storedKey = (key: string, compat: Compat | undefined): string =>
   compat === undefined ? key : key.replace(/^\/+/, '');

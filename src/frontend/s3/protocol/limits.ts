@@ -9,17 +9,6 @@ import { KiB, MiB } from '../../../base/limits.js';
  * need about 2 MiB.
  */
 export const XML_BYTES_MAX = 4 * MiB;
-/** The deepest nesting of elements. The parser recurses, and no S3 schema is deeper than 8. */
-export const XML_DEPTH_MAX = 16;
-/** The most elements in a document, which bounds its tree to a few MiB. A list of 10,000 parts has at most 50,001. */
-export const XML_ELEMENTS_MAX = 65_536;
-/** A document is parsed in batches of about this many characters, each of which takes about a millisecond. */
-export const XML_BATCH_CHARS = 16 * KiB;
-/**
- * The longest child of the root element, since a child is parsed in one piece. The largest real one is a set of 50
- * tags.
- */
-export const XML_CHILD_CHARS_MAX = 128 * KiB;
 /** The most bytes of XML that all requests together may have received and not yet handed to their operations. */
 export const BUFFERED_BYTES_MAX = 32 * MiB;
 
@@ -77,8 +66,10 @@ export const BODY_SLICE_BYTES = 8 * KiB;
 export const IGNORED_BYTES_MAX = 128 * KiB;
 /** The most requests that a client may pipeline on one connection. They are served one at a time. */
 export const PIPELINED_MAX = 16;
-/** The server stops reading a connection when this much of a body waits for its operation. */
+/** The server stops reading a connection when more than this of a body waits for its operation. */
 export const BODY_QUEUE_BYTES = 128 * KiB;
+/** Replaces that after a verified request, so that a whole piece of a `ChunkQueue` fits. */
+export const VERIFIED_BODY_QUEUE_BYTES = 320 * KiB;
 /**
  * A body lets other work run after this many pieces, since one read from a socket can hold thousands of tiny chunks.
  */

@@ -35,20 +35,6 @@ export function percentDecode(raw: string): string {
   return bytes.toString();
 }
 
-/** Percent-encodes all but the unreserved characters of RFC 3986. */
-export function percentEncode(text: string): string {
-  if (/^[\w.~-]*$/.test(text)) return text;
-  return asBytes(text).replace(
-    /[^\w.~-]/g,
-    (char) => `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`,
-  );
-}
-
-/** Works like `percentEncode`, but keeps slashes. */
-export function percentEncodePath(path: string): string {
-  return path.split('/').map(percentEncode).join('/');
-}
-
 /** Returns the UTF-8 of a text with one character for each byte, which is the form of a header's value. */
 export function asBytes(text: string): string {
   return Buffer.from(text).toString('latin1');

@@ -1,5 +1,6 @@
 /** Turns the claims of a verified token into a person's name, groups and policies. */
 import { sha256Of } from '../../../base/crypto/sha256.js';
+import { percentEncode } from '../../../base/values/percent-encoding.js';
 import { policyName } from '../../../engine/objects/accounts/policy-names.js';
 import { hasPolicy } from '../../../engine/objects/accounts/references.js';
 import {
@@ -10,7 +11,6 @@ import {
 } from '../../../engine/namespace/api/accounts.js';
 import type { Claims, Person } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
-import { percentEncode } from '../protocol/request-uri.js';
 import { SUBJECT_CHARS_MAX } from './limits.js';
 
 /** These claims protect the token or the sign-in, and say nothing about the person. */

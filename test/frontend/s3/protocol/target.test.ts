@@ -1,8 +1,9 @@
 /** Tests how a request's target is decoded, and how failures become S3 errors. */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
+import { percentEncode } from '../../../../src/base/values/percent-encoding.js';
 import { asS3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { parseRequestUri, percentEncode } from '../../../../src/frontend/s3/protocol/request-uri.js';
+import { parseRequestUri } from '../../../../src/frontend/s3/protocol/request-uri.js';
 import { ObjectError } from '../../../../src/engine/namespace/api/object-store.js';
 
 t.test('buckets and keys', async (t) => {

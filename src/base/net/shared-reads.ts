@@ -1,0 +1,22 @@
+/**
+ * Lets the connections of HTTP clients read into one large buffer, out of which Node's HTTP parser copies at once. By
+ * default each read allocates 64 KiB, which costs more than the rest of a download.
+ */
+import { Buffer } from 'node:buffer';
+import type { OnReadOpts, Socket } from 'node:net';
+import { assert } from '../assert.js';
+import { READ_BYTES } from './limits.js';
+
+const shared = Buffer.allocUnsafeSlow(READ_BYTES);
+
+export function checkCopied(piece: Buffer): void {
+  assert(piece.buffer !== shared.buffer, "Node's HTTP parser copies a body");
+}
+
+/** Node calls it with the socket as `this`, and emits no data itself. */
+function callback(this: Socket, bytes: number): boolean {
+  this.emit('data', shared.subarray(0, bytes));
+  return true;
+}
+
+export const SHARED_READS: OnReadOpts = { buffer: shared, callback };

@@ -1,0 +1,64 @@
+/** Finds the URL and the keys of a bucket. The AWS SDK is loaded only if the address or the caller leaves them open. */
+import type { S3Client } from '@aws-sdk/client-s3';
+import { ignoreFailure } from '../../../base/errors.js';
+import { followEndpoint, hostOfPrefix, ownStoreSocket } from '../../../base/net/host-access.js';
+import type { StoreAddress } from './address.js';
+import type { BucketAccess } from './bucket-http.js';
+import type { StoreCredentials } from './credentials.js';
+import { HOST_IDLE_CONNECTION_MS } from './limits.js';
+
+interface GivenAccess {
+  readonly address: string;
+  readonly parsed: StoreAddress;
+  /** The certificates of `parsed.ca`. */
+  readonly ca: string | undefined;
+  readonly keys: StoreCredentials | undefined;
+}
+
+export class LazySdk {
+  #client: Promise<S3Client> | undefined;
+
+  constructor(private readonly given: GivenAccess) {}
+
+  client(): Promise<S3Client> {
+    const { address, parsed, ca, keys } = this.given;
+    this.#client ??= import('./sdk-client.js').then(({ createSdkClient }) =>
+      createSdkClient(address, parsed, ca, keys),
+    );
+    return this.#client;
+  }
+
+  close(): void {
+    this.#client?.then((client) => client.destroy(), ignoreFailure);
+  }
+}
+
+function locator(parsed: StoreAddress, sdk: LazySdk): BucketAccess['url'] {
+  const { endpoint, bucket, style = 'path', cluster, prefix } = parsed;
+  if (endpoint === undefined || style !== 'path') {
+    return async () => {
+      const { bucketUrlOf } = await import('./sdk-client.js');
+      return bucketUrlOf(await sdk.client(), parsed);
+    };
+  }
+  const follow = cluster === undefined ? undefined : followEndpoint(cluster, hostOfPrefix(prefix), endpoint);
+  return async () => {
+    const current = (await follow?.())?.url.href ?? endpoint;
+    return new URL(`${current.replace(/\/$/, '')}/${bucket}`);
+  };
+}
+
+export function accessOf({ address, parsed, ca, keys }: GivenAccess, sdk: LazySdk): BucketAccess {
+  const { region = 'us-east-1', cluster, prefix } = parsed;
+  // A host's id is both its access key and the prefix in its store.
+  const isOwnStore = cluster !== undefined && hostOfPrefix(prefix) === keys?.accessKeyId;
+  return {
+    address,
+    region,
+    ca,
+    url: locator(parsed, sdk),
+    keys: async () => keys ?? (await sdk.client()).config.credentials(),
+    idleMs: cluster === undefined ? undefined : HOST_IDLE_CONNECTION_MS,
+    localSocket: isOwnStore ? ownStoreSocket(cluster) : undefined,
+  };
+}

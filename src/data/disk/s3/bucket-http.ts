@@ -1,0 +1,186 @@
+/** Makes single attempts at signed requests to one bucket. requests.ts limits and repeats them. */
+import type { Buffer } from 'node:buffer';
+import { type Agent, type IncomingHttpHeaders, type IncomingMessage, request, type RequestOptions } from 'node:http';
+import { systemClock } from '../../../base/async/clock.js';
+import { ignoreFailure } from '../../../base/errors.js';
+import { createAgents } from '../../../base/net/agents.js';
+import { withoutBrackets } from '../../../base/net/proxies.js';
+import { SHARED_READS } from '../../../base/net/shared-reads.js';
+import { sha256, signHeaders, signingKey } from '../../../base/net/signing.js';
+import { type AnswerElement, readDocument } from './answers.js';
+import type { StoreCredentials } from './credentials.js';
+import { refusalOf, type StoreError } from './failures.js';
+import { CLOCK_SKEW_SECONDS, LOCAL_RETRY_MS } from './limits.js';
+import type { Attempt } from './requests.js';
+import type { UploadBody } from './upload-body.js';
+
+const EMPTY_SHA256 = sha256('');
+
+type Fields = Readonly<Record<string, string | undefined>>;
+
+export interface Call {
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
+  /** Without it, the call concerns the bucket. */
+  readonly key?: string;
+  readonly query?: Fields;
+  /** Their names are in lower case. */
+  readonly headers?: Fields;
+  readonly body?: UploadBody;
+  /** The SHA-256 of the body. Without it, the body is not signed. */
+  readonly sha256?: string | undefined;
+}
+
+export interface BucketAccess {
+  readonly address: string;
+  readonly region: string;
+  readonly ca: string | undefined;
+  /** Returns the URL of the bucket. It is asked before a new connection is opened. */
+  readonly url: () => Promise<URL>;
+  readonly keys: () => Promise<StoreCredentials>;
+  /** The time for which an idle connection is kept, if the server is known to allow more than the usual. */
+  readonly idleMs: number | undefined;
+  /** A Unix socket at which the same store may listen. */
+  readonly localSocket: string | undefined;
+}
+
+function defined(fields: Fields = {}): Map<string, string> {
+  const map = new Map<string, string>();
+  for (const [name, value] of Object.entries(fields)) {
+    if (value !== undefined) map.set(name, value);
+  }
+  return map;
+}
+
+const idleSockets = ({ freeSockets }: Agent) => Object.values(freeSockets).flatMap((sockets) => sockets ?? []);
+
+export class BucketHttp {
+  readonly #agents: ReturnType<typeof createAgents>;
+  #url: URL | undefined;
+  #signing: { readonly secret: string; readonly scope: string; readonly key: Buffer } | undefined;
+  /** How far the store's clock is ahead, once it has refused a request for that. */
+  #skewSeconds = 0;
+  #localFailedMs = -Infinity;
+
+  constructor(private readonly access: BucketAccess) {
+    this.#agents = createAgents({ ca: access.ca, idleMs: access.idleMs, onread: SHARED_READS });
+  }
+
+  /**
+   * Resolves with the head of a successful answer, whose body the caller must read.
+   * @throws StoreError for a refusal, or what the connection has failed with
+   */
+  async send(call: Call, attempt: Attempt): Promise<IncomingMessage> {
+    const answer = await this.#exchange(call, attempt);
+    if ((answer.statusCode ?? 0) < 300) return answer;
+    throw this.#refusal(answer, await readDocument(answer, attempt, this.access.address).catch(ignoreFailure));
+  }
+
+  /** Works like `send`, and reads the answer. S3 may report an error in an answer whose status says success. */
+  async ask(
+    call: Call,
+    attempt: Attempt,
+  ): Promise<{ headers: IncomingHttpHeaders; document: AnswerElement | undefined }> {
+    const answer = await this.send(call, attempt);
+    const document = await readDocument(answer, attempt, this.access.address);
+    if (document?.name === 'Error') throw this.#refusal(answer, document);
+    return { headers: answer.headers, document };
+  }
+
+  /** Works like `ask`, for a call whose answer must be XML. */
+  async document(call: Call, attempt: Attempt): Promise<AnswerElement> {
+    const { document } = await this.ask(call, attempt);
+    if (document === undefined) throw refusalOf(200, '', '', this.access.address);
+    return document;
+  }
+
+  close(): void {
+    for (const agent of Object.values(this.#agents)) agent.destroy();
+  }
+
+  #refusal({ statusCode = 0, headers }: IncomingMessage, document: AnswerElement | undefined): StoreError {
+    const skewSeconds = Math.round(Date.parse(headers.date ?? '') / 1000) - systemClock.now().seconds;
+    if (Math.abs(skewSeconds - this.#skewSeconds) >= CLOCK_SKEW_SECONDS) this.#skewSeconds = skewSeconds;
+    return refusalOf(statusCode, document?.textOf('Code'), document?.textOf('Message'), this.access.address);
+  }
+
+  async #exchange(call: Call, attempt: Attempt): Promise<IncomingMessage> {
+    const { httpAgent, httpsAgent } = this.#agents;
+    const { localSocket } = this.access;
+    const keys = await this.access.keys();
+    const isLocal = localSocket !== undefined && systemClock.monotonicMs() - this.#localFailedMs >= LOCAL_RETRY_MS;
+    const agentFor = ({ protocol }: URL): Agent => (protocol === 'https:' && !isLocal ? httpsAgent : httpAgent);
+    const url =
+      this.#url !== undefined && idleSockets(agentFor(this.#url)).length > 0 ? this.#url : await this.#locate();
+    const { protocol, hostname, port } = url;
+    const place = isLocal ? { socketPath: localSocket } : { protocol, hostname: withoutBrackets(hostname), port };
+    try {
+      return await this.#request(
+        { ...place, ...this.#sign(call, url, keys), agent: agentFor(url) },
+        call.body,
+        attempt,
+      );
+    } catch (thrown) {
+      // The idle connections are probably dead too, and each would cost an attempt.
+      this.#closeIdle();
+      if (!isLocal || (thrown as NodeJS.ErrnoException).syscall !== 'connect') throw thrown;
+      this.#localFailedMs = systemClock.monotonicMs();
+      return this.#exchange(call, attempt);
+    }
+  }
+
+  async #locate(): Promise<URL> {
+    const url = await this.access.url();
+    if (url.host !== this.#url?.host) this.#closeIdle();
+    this.#url = url;
+    return url;
+  }
+
+  #closeIdle(): void {
+    for (const socket of Object.values(this.#agents).flatMap(idleSockets)) socket.destroy();
+  }
+
+  #sign(call: Call, { host, pathname }: URL, keys: StoreCredentials): RequestOptions {
+    const { method, key = '', body } = call;
+    const path = `${decodeURIComponent(pathname).replace(/\/$/, '')}/${key}`;
+    const given = defined(call.headers).set('host', host);
+    if (body !== undefined) given.set('content-length', String(body.bytes));
+    const signing = {
+      key: { id: keys.accessKeyId, secret: keys.secretAccessKey, sessionToken: keys.sessionToken },
+      region: this.access.region,
+      startSeconds: systemClock.now().seconds + this.#skewSeconds,
+      deriveKey: this.#deriveKey,
+    };
+    const payload = body === undefined ? EMPTY_SHA256 : call.sha256;
+    const { url, headers } = signHeaders(method, { path, query: defined(call.query) }, given, signing, payload);
+    return { method, path: url, headers: Object.fromEntries(headers) };
+  }
+
+  readonly #deriveKey = (secret: string, scope: string): Buffer => {
+    if (this.#signing?.secret !== secret || this.#signing.scope !== scope) {
+      this.#signing = { secret, scope, key: signingKey(secret, scope) };
+    }
+    return this.#signing.key;
+  };
+
+  #request(options: RequestOptions, body: UploadBody | undefined, attempt: Attempt): Promise<IncomingMessage> {
+    const { signal } = attempt;
+    signal.throwIfAborted();
+    return new Promise((resolve, reject) => {
+      const sent = request(options, (answer) => {
+        // The caller may reuse the body's buffers once it has the answer.
+        answer.on('end', () => {
+          if (!sent.writableFinished) sent.destroy();
+        });
+        resolve(answer);
+      });
+      sent.on('error', reject);
+      signal.addEventListener('abort', () => {
+        // A request that waits for a tunnel reports no error of its own.
+        reject(new Error('it was abandoned'));
+        sent.destroy();
+      });
+      if (body === undefined) sent.end();
+      else void body.send(sent, attempt);
+    });
+  }
+}

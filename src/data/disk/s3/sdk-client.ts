@@ -1,0 +1,62 @@
+/**
+ * Creates a client of the AWS SDK. A store needs it only to find credentials and Amazon's endpoints, and for the rare
+ * calls of a backup, so this file is loaded on demand.
+ */
+import { S3Client } from '@aws-sdk/client-s3';
+import { systemClock } from '../../../base/async/clock.js';
+import { createAgents } from '../../../base/net/agents.js';
+import { followEndpoint, hostOfPrefix } from '../../../base/net/host-access.js';
+import type { StoreAddress } from './address.js';
+import { credentialsFor, type StoreCredentials } from './credentials.js';
+
+const ignore = (): void => undefined;
+
+/** The SDK adds fields to the object that it gets. */
+const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({
+  ...keys,
+  ...(sessionToken !== undefined && { sessionToken }),
+});
+
+export function createSdkClient(
+  address: string,
+  { endpoint, region = 'us-east-1', profile, style, cluster, prefix }: StoreAddress,
+  ca: string | undefined,
+  keys: StoreCredentials | undefined,
+): S3Client {
+  // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
+  process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
+  const credentials = keys ? copyOf(keys) : credentialsFor(address, profile, region, systemClock);
+  const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
+  return new S3Client({
+    region,
+    ...(endpoint !== undefined && {
+      endpoint: cluster === undefined ? endpoint : followEndpoint(cluster, hostOfPrefix(prefix), endpoint),
+    }),
+    ...(credentials !== undefined && { credentials }),
+    // An address must mean the same on every machine, whatever its AWS configuration is. The mode "auto" would ask the
+    // metadata service.
+    ignoreConfiguredEndpointUrls: true,
+    useDualstackEndpoint: false,
+    useFipsEndpoint: false,
+    defaultsMode: 'standard',
+    forcePathStyle: style === undefined ? endpoint !== undefined : style === 'path',
+    maxAttempts: 1,
+    retryMode: 'standard',
+    // Some stores refuse the SDK's default checksums, and the callers verify what they read (I6).
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+    expectContinueHeader: false,
+    cacheMiddleware: true,
+    logger,
+    requestHandler: { ...createAgents({ ca }), logger },
+  });
+}
+
+/** Returns the URL of the bucket, by Amazon's rules for regions and for names that cannot be a host. */
+export function bucketUrlOf(
+  { config }: S3Client,
+  { bucket, endpoint, region = 'us-east-1', style }: StoreAddress,
+): URL {
+  const place = { Bucket: bucket, Region: region, Endpoint: endpoint, ForcePathStyle: style === 'path' };
+  return config.endpointProvider({ ...place, UseFIPS: false, UseDualStack: false }).url;
+}
