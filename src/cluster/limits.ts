@@ -25,6 +25,8 @@ export const ETCD_STEADY_MS = 10_000;
 export const STEADY_READ_MS = 30_000;
 /** The pause before a watch that has failed begins again. */
 export const WATCH_RETRY_MS = 500;
+/** The stream on which leases are renewed is closed after this time without a renewal. */
+export const ETCD_RENEWAL_STREAM_MS = 4000;
 /** The time limit of a probe and of a login. It exceeds an election at etcd's default settings. */
 export const ETCD_PROBE_MS = 4000;
 /** The time limit of the first attempt at a request that may be repeated. Several attempts fit into a lease. */

@@ -38,6 +38,7 @@ import {
   assignmentSchema,
   EXIT_REOPEN,
   HEARTBEAT_MS,
+  WITH_SDK,
   type Assignment,
   type PartitionMessage,
 } from '../cluster/node/partition/messages.js';
@@ -215,6 +216,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
  */
 async function awaitAssignment(): Promise<Assignment | undefined> {
   await import('../data/disk/s3/s3-client.js');
+  if (process.argv.includes(WITH_SDK)) await import('../data/disk/s3/sdk-client.js');
   if (!process.connected) return undefined;
   // Partition 0 would load this code while its first requests wait. A process that is needed at once does without it.
   const cancel = systemClock.after(PRELOAD_MS, () => {

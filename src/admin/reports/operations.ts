@@ -70,6 +70,16 @@ export const monitoringOperations = [
     run: async ({ events }, { after, limit = EVENT_PAGE_MAX }) => ({ items: await events.events(after, limit) }),
   }),
   operation({
+    name: 'status-stamp',
+    summary: 'Return a text that changes whenever the status is likely to have changed, without probing the disks',
+    route: 'each',
+    access: 'console',
+    changes: false,
+    request: {},
+    answer: v.object({ stamp: about('It is null if that is unknown.', v.nullable(v.string())) }),
+    run: ({ events }) => ({ stamp: events.statusStamp }),
+  }),
+  operation({
     name: 'alert-test',
     summary: 'Send a test message to one alert receiver, or to all',
     route: 'each',

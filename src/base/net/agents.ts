@@ -29,6 +29,8 @@ interface Hooks {
   createConnection: (place: Place, done?: (error: Error | null, socket?: Socket) => void) => Socket | undefined;
 }
 
+export type Agents = Record<'httpAgent' | 'httpsAgent', HttpAgent>;
+
 export interface AgentOptions {
   /** The only authorities that a server is checked against, in PEM. */
   readonly ca?: string | undefined;

@@ -1,8 +1,9 @@
 /** The connection to one member of etcd, with its token. */
 import { ChannelCredentials, Client, connectivityState, Metadata } from '@grpc/grpc-js';
-import { limitWait, type Clock } from '../../base/async/clock.js';
+import { type Cancel, limitWait, type Clock } from '../../base/async/clock.js';
+import { ignoreFailure } from '../../base/errors.js';
 import { identityOf, trustOf } from '../../base/net/trust.js';
-import { ETCD_PROBE_MS } from '../limits.js';
+import { ETCD_PROBE_MS, ETCD_RENEWAL_STREAM_MS } from '../limits.js';
 import type { Access, Credentials } from './credentials.js';
 import {
   etcdFailure,
@@ -53,6 +54,14 @@ function createClient(url: string, { tls }: Access): Client {
   });
 }
 
+type Renewal = Responses['Lease/LeaseKeepAlive'];
+
+interface RenewalStream {
+  readonly responses: AsyncGenerator<Renewal, never>;
+  readonly ending: AbortController;
+  send?: (request: object) => void;
+}
+
 export class Endpoint {
   readonly url: string;
   readonly #credentials: Credentials;
@@ -65,6 +74,7 @@ export class Endpoint {
   /** Each function ends one call that is in progress. */
   readonly #running = new Set<(reason: string) => void>();
   #token: Promise<string | undefined> | undefined;
+  #idleRenewals: { readonly stream: RenewalStream; readonly cancelExpiry: Cancel } | undefined;
   #closed = false;
 
   /** @param probeKey a key that the user may read */
@@ -136,12 +146,14 @@ export class Endpoint {
 
   /**
    * Sends one request on a new stream, and yields the responses until the stream fails or `signal` aborts.
+   * @param opened gets the function that sends a further request
    * @throws EtcdFailure
    */
   async *stream<M extends Method>(
     method: M,
     request: object,
     signal: AbortSignal,
+    opened?: (send: (request: object) => void) => void,
   ): AsyncGenerator<Responses[M], never> {
     const metadata = metadataOf(await this.#login());
     const stream = this.#client(method).makeBidiStreamRequest(...wireOf(method), metadata);
@@ -159,6 +171,7 @@ export class Endpoint {
     signal.addEventListener('abort', abort);
     try {
       stream.write(request);
+      opened?.((next) => stream.write(next));
       if (signal.aborted) abort();
       yield* stream;
       throw etcdFailure(this.url, 'the stream ended');
@@ -171,12 +184,48 @@ export class Endpoint {
     }
   }
 
+  /**
+   * Renews a lease. The stream is kept for the next renewal, because opening one costs more than that.
+   * @throws EtcdFailure
+   */
+  async renew(id: string, limitMs: number): Promise<Renewal> {
+    const kept = this.#idleRenewals;
+    this.#idleRenewals = undefined;
+    kept?.cancelExpiry();
+    kept?.stream.send?.({ id });
+    const stream = kept?.stream ?? this.#openRenewals(id);
+    const end = (): void => stream.ending.abort();
+    const cancel = limitWait(this.#clock, limitMs, end);
+    const { value } = await stream.responses.next().finally(cancel);
+    this.#dropRenewals();
+    const cancelExpiry = this.#clock.after(ETCD_RENEWAL_STREAM_MS, () => this.#dropRenewals());
+    this.#idleRenewals = { stream, cancelExpiry };
+    return value;
+  }
+
+  #openRenewals(id: string): RenewalStream {
+    const ending = new AbortController();
+    const responses = this.stream('Lease/LeaseKeepAlive', { id }, ending.signal, (send) => (stream.send = send));
+    const stream: RenewalStream = { ending, responses };
+    return stream;
+  }
+
+  #dropRenewals(): void {
+    const kept = this.#idleRenewals;
+    this.#idleRenewals = undefined;
+    kept?.cancelExpiry();
+    kept?.stream.ending.abort();
+    kept?.stream.responses.next().catch(ignoreFailure);
+  }
+
   forgetToken(): void {
+    this.#dropRenewals();
     this.#token = undefined;
   }
 
   /** Fails all calls in progress and drops the connections. The next call connects again. */
   reset(reason: string): void {
+    this.#dropRenewals();
     for (const end of [...this.#running]) end(reason);
     for (const client of this.#clients.values()) client.close();
     this.#clients.clear();

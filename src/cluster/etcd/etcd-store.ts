@@ -1,6 +1,6 @@
 /** Implements `KeyValueStore` with etcd's v3 API. */
 import { Buffer } from 'node:buffer';
-import { limitWait, type Clock } from '../../base/async/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import type {
   Condition,
@@ -161,23 +161,14 @@ export class EtcdStore implements KeyValueStore {
   }
 
   async #renew(endpoint: Endpoint, id: string, limitMs: number): Promise<boolean> {
-    const timeout = new AbortController();
-    const cancel = limitWait(this.#clock, limitMs, () => {
-      timeout.abort();
-    });
     try {
-      for await (const { ttl } of endpoint.stream('Lease/LeaseKeepAlive', { id }, timeout.signal)) {
-        return Number(ttl) > 0;
-      }
-      return false;
+      return Number((await endpoint.renew(id, limitMs)).ttl) > 0;
     } catch (thrown) {
       if (!isErrno(thrown, 'EACCES')) throw thrown;
       // Recent releases of etcd check the token here. The probe fails unless a new token helps.
       endpoint.forgetToken();
       await endpoint.probe();
       throw etcdFailure(endpoint.url, 'the token has expired');
-    } finally {
-      cancel();
     }
   }
 

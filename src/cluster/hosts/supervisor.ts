@@ -7,7 +7,6 @@ import { writeFile } from 'node:fs/promises';
 import type { Server } from 'node:https';
 import { isDeepStrictEqual } from 'node:util';
 import { completeAnswers, fanOut } from '../../admin/api/fan-out.js';
-import { requestStatus } from '../../admin/client/pool-status.js';
 import { smartWarnings } from '../../admin/monitoring/events/conditions.js';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -54,7 +53,6 @@ import {
 import { deleteFirstSlots, findSlots, receiveKeys, rememberKeyFile, type StoredKey } from './machine/keys.js';
 import {
   FILES_CHECK_MS,
-  HEALTHY_STORE_MS,
   HOST_LEASE_SECONDS,
   HOST_RENEWAL_MS,
   KEY_CHECK_MS,
@@ -63,7 +61,6 @@ import {
   RELEASE_CHECK_MS,
   ROUND_MS,
   SPACE_CHECK_MS,
-  STORE_ANSWER_MS,
   UNLOCK_RETRY_MS,
   USAGE_REPORT_MS,
 } from './machine/limits.js';
@@ -71,6 +68,7 @@ import { applyMoves, followMoves, type Move, pendingMoves, writeMoves } from './
 import { admitToStore, askPool, freeRemovedShards, startPool, stopPool } from './machine/pools.js';
 import { findProcess, mayBeRunning, pidFile } from './machine/processes.js';
 import { restoreZone } from './set-up.js';
+import { StoreWatch } from './store-watch.js';
 
 /** Stops the services in the order in which they need each other. */
 export async function stopServices(host: Host): Promise<void> {
@@ -117,7 +115,7 @@ class Supervisor {
   /** The store's finding that it has lost data, and the one for which each partition was last scrubbed. */
   #loss: string | undefined;
   readonly #scrubbed = new Map<string, { readonly loss: string; readonly runs: number; readonly againMs: number }>();
-  #lastAnswer: { readonly status: StatusReport | undefined; readonly atMs: number } | undefined;
+  readonly #store: StoreWatch;
   #reported = { text: '', atMs: 0 };
   #certificateCheckedMs = -Infinity;
   #etcd: { readonly pid: number | undefined; readonly checkedMs: number } = { pid: undefined, checkedMs: -Infinity };
@@ -134,6 +132,7 @@ class Supervisor {
     private readonly storedKey: StoredKey,
     private readonly log: Log,
   ) {
+    this.#store = new StoreWatch(host);
     this.#hostsRead = new RegularRead(connection.kv, systemClock);
     this.#renewal = new RegularRead(connection.kv, systemClock, HOST_RENEWAL_MS);
     const task = (what: string, step: () => Promise<unknown>, everyMs = ROUND_MS): Task =>
@@ -378,19 +377,6 @@ class Supervisor {
     completeAnswers(await fanOut({ partitions: () => partitionsOf(config), order: 'together' }, scrub));
   }
 
-  /** A healthy store is not asked in every round, because its status is most of the work of an idle host. */
-  async #storeStatus(): Promise<StatusReport | undefined> {
-    const { host } = this;
-    const atMs = systemClock.monotonicMs();
-    const last = this.#lastAnswer;
-    if (last?.status?.health === 'good' && atMs - last.atMs < HEALTHY_STORE_MS) return last.status;
-
-    const asking = askPool(host, storePool(host.cluster), requestStatus).catch(ignoreFailure);
-    const status = await within(systemClock, STORE_ANSWER_MS, asking);
-    this.#lastAnswer = { status, atMs };
-    return status;
-  }
-
   #describe(status: StatusReport | undefined): HostState {
     const dataDisks = status?.disks.filter(({ role }) => role === 'data') ?? [];
     const disks = dataDisks.map((disk) => ({
@@ -423,7 +409,7 @@ class Supervisor {
     if (this.state === undefined || !this.#isAnnounced) return;
     await this.#renewal.ifDue(() => this.#keepLease());
 
-    const status = await this.#storeStatus();
+    const status = await this.#store.status();
     if (status !== undefined) this.#loss = lastingLoss(status);
     const state = this.#describe(status);
 

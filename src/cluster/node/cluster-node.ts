@@ -357,7 +357,11 @@ export class ClusterNode {
       !view.halted &&
       this.#roles.some(({ follows }) => follows) &&
       this.#roles.every(({ follows, serves }) => follows || serves);
-    const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
+    const hasForeignStores = cluster.etcd.membersFile === undefined;
+    const standby = new Standby(
+      { keys, hasForeignStores, silenceMs: view.registry.config.leaseSeconds * 1000 },
+      isWanted,
+    );
     this.#closers.push(() => standby.close());
     this.#closers.push(async () => {
       presence.expectChanges();

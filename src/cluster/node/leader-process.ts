@@ -9,7 +9,7 @@ import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { errorFrom } from '../../pool/process/error-message.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from '../../pool/process/key-descriptor.js';
 import { daemonCommand, daemonEnvironment } from '../../pool/process/launch.js';
-import { EXIT_REOPEN, HEARTBEAT_MS, partitionMessageSchema, type Assignment } from './partition/messages.js';
+import { EXIT_REOPEN, HEARTBEAT_MS, partitionMessageSchema, type Assignment, WITH_SDK } from './partition/messages.js';
 
 /** Loading its code blocks a new process, for many seconds on a busy machine. */
 const START_SILENCE_MS = 60_000;
@@ -19,6 +19,8 @@ export interface LeaderProcessOptions {
   readonly keys: PoolKeys | undefined;
   /** A daemon that serves is killed after this long without a heartbeat. */
   readonly silenceMs: number;
+  /** The stores are not those of the cluster's own hosts. */
+  readonly hasForeignStores: boolean;
 }
 
 export class LeaderProcess {
@@ -32,8 +34,9 @@ export class LeaderProcess {
   /** It is counted in timer ticks, so a pause of this process does not count against the daemon. */
   #silentMs = 0;
 
-  constructor({ keys, silenceMs }: LeaderProcessOptions) {
+  constructor({ keys, silenceMs, hasForeignStores }: LeaderProcessOptions) {
     const [program = '', ...words] = daemonCommand('partition');
+    if (hasForeignStores) words.push(WITH_SDK);
     const key = keys === undefined ? undefined : createKeyDescriptor(keys);
     const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', 'ipc'];
     const passed: NodeJS.ProcessEnv = {};

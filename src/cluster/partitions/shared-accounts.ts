@@ -77,12 +77,17 @@ export class CopiedAccounts {
    * @throws OperatingError ENOTCONN, ESTALE
    */
   async refresh(): Promise<void> {
-    this.#nextRead ??= this.#read();
-    const wanted = await this.#nextRead;
+    const wanted = await this.readRevision();
     while (this.#revision < wanted) {
       this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined));
       await this.#fetching;
     }
+  }
+
+  /** Concurrent callers share a read. Without a further etcd, that read also confirms the leadership. */
+  readRevision(): Promise<number> {
+    this.#nextRead ??= this.#read();
+    return this.#nextRead;
   }
 
   /** Keeps the copy current between requests, until the returned function is called. */

@@ -5,11 +5,10 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import { must } from '../../base/assert.js';
-import { ChunkQueue } from '../../base/data/chunk-queue.js';
+import { SocketReader } from '../../base/data/socket-reader.js';
 import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
-import { HEAD_BYTES_MAX, RESPONSE_QUEUE_BYTES } from './limits.js';
+import { HEAD_BYTES_MAX } from './limits.js';
 
 export interface ResponseHead {
   readonly status: number;
@@ -40,8 +39,7 @@ function parseHead(text: string): ResponseHead {
 export class LeaderConnection {
   /** Called when anything arrives, or the connection closes, while no reader waits. */
   onUnexpected: (() => void) | undefined;
-  readonly #queue = new ChunkQueue(() => this.#notify());
-  #wake: (() => void) | undefined;
+  readonly #reader: SocketReader;
 
   /** @param token the server's greeting */
   constructor(
@@ -49,16 +47,12 @@ export class LeaderConnection {
     readonly partition: number,
     readonly token: string,
   ) {
-    socket.on('data', (data: Buffer) => {
-      this.#queue.push(data);
-      if (this.#queue.bytes >= RESPONSE_QUEUE_BYTES) socket.pause();
-    });
-    socket.on('end', () => this.close()).on('close', () => this.#notify());
-    socket.resume();
+    socket.on('end', () => this.close());
+    this.#reader = new SocketReader(socket, () => this.onUnexpected?.());
   }
 
   get hasUnread(): boolean {
-    return this.#queue.length > 0;
+    return this.#reader.queue.length > 0;
   }
 
   /**
@@ -87,35 +81,25 @@ export class LeaderConnection {
       data = Buffer.concat([data, await this.read(HEAD_PIECE_BYTES)]);
       end = data.indexOf(HEAD_END);
     }
-    this.#queue.unshift(data.subarray(end + HEAD_END.length));
+    this.#reader.queue.unshift(data.subarray(end + HEAD_END.length));
     return parseHead(data.toString('latin1', 0, end));
   }
 
   /** Returns at least one byte, as `ChunkQueue.shift` does. @throws OperatingError ECONNRESET */
   async read(bytesMax: number): Promise<Buffer> {
-    if (!this.hasUnread) await this.readable();
-    const piece = must(this.#queue.shift(bytesMax), 'the queue has bytes');
-    if (this.#queue.bytes < RESPONSE_QUEUE_BYTES / 2) this.socket.resume();
-    return piece;
+    return (await this.#reader.read(bytesMax)) ?? this.#refuseClosed();
   }
 
   /** Waits for the next byte. @throws OperatingError ECONNRESET */
   async readable(): Promise<void> {
-    while (!this.hasUnread) {
-      if (this.socket.destroyed) {
-        throw new OperatingError('ECONNRESET', this.socket.errored?.message ?? 'the leader has closed the connection');
-      }
-      await new Promise<void>((resolve) => (this.#wake = resolve));
-    }
+    if (!(await this.#reader.hasMore())) this.#refuseClosed();
   }
 
   close(): void {
     this.socket.destroy();
   }
 
-  #notify(): void {
-    const wake = this.#wake ?? this.onUnexpected;
-    this.#wake = undefined;
-    wake?.();
+  #refuseClosed(): never {
+    throw new OperatingError('ECONNRESET', this.socket.errored?.message ?? 'the leader has closed the connection');
   }
 }

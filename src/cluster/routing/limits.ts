@@ -8,8 +8,6 @@ import { KiB } from '../../base/limits.js';
 export const SMALL_BODY_BYTES = 64 * KiB;
 /** The same for a connection that has had no verified request. All such connections share a few MiB. */
 export const UNVERIFIED_BODY_BYTES = 8 * KiB;
-/** The router stops reading a response when this much of it waits for the client. */
-export const RESPONSE_QUEUE_BYTES = 512 * KiB;
 /** The head of a response. The largest repeats a request's headers and an object's metadata. */
 export const HEAD_BYTES_MAX = 256 * KiB;
 /** The time for a server's greeting, which is its first action. */
@@ -44,3 +42,5 @@ export const TRANSFER_PAUSE_MS = 10_000;
  * A node has one transfer worker for every two processors, up to this many. Its router cannot keep more of them busy.
  */
 export const TRANSFER_WORKERS_MAX = 8;
+/** An idle transfer worker ends after this time. The next one takes about a second to start, and longer to warm up. */
+export const TRANSFER_WORKER_IDLE_MS = 300_000;

@@ -1,5 +1,5 @@
 /**
- * Runs the transfer workers of a node. One starts when all others are busy, so a node without large requests has none.
+ * Runs the transfer workers of a node. One starts when all others are busy, and ends when it has long been idle.
  */
 import { connect, type Socket } from 'node:net';
 import type { Clock } from '../../base/async/clock.js';
@@ -13,7 +13,7 @@ import { SILENCE_CHECK_MS, SILENT_CHECKS_MAX } from '../../frontend/s3/workers/l
 import { openListener } from '../../frontend/s3/workers/listening-socket.js';
 import type { LaunchedWorker } from '../../frontend/s3/workers/worker-process.js';
 import type { Transfers, TransferSockets } from './direct-link.js';
-import { TRANSFER_PAUSE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
+import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS, TRANSFERS_PER_WORKER_MAX } from './limits.js';
 
 /** What a transfer worker tells its node. */
 export interface NodeCalls {
@@ -35,6 +35,7 @@ export interface TransferWorkersOptions {
 interface Worker {
   readonly process: Promise<LaunchedWorker>;
   transfers: number;
+  usedMs: number;
 }
 
 /** Opens the two connections of a transfer. An error closes them. */
@@ -77,10 +78,11 @@ export class TransferWorkers implements Transfers {
       (_, number) => this.#workers.get(number)?.transfers ?? 0,
     );
     const number = loads.indexOf(Math.min(...loads));
-    const worker = this.#workers.get(number) ?? { process: this.#start(number), transfers: 0 };
+    const worker = this.#workers.get(number) ?? { process: this.#start(number), transfers: 0, usedMs: 0 };
     this.#workers.set(number, worker);
     const count = (change: number): void => {
       worker.transfers += change;
+      worker.usedMs = this.options.clock.monotonicMs();
       this.#transfers += change;
     };
     count(1);
@@ -122,13 +124,15 @@ export class TransferWorkers implements Transfers {
       let checksLeft = SILENT_CHECKS_MAX;
       child.socket.on('error', () => child.kill());
       channelOver(child.socket, clock).serve<NodeCalls>({ log, alive: () => void (checksLeft = SILENT_CHECKS_MAX) });
+      let isDismissed = false;
       const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
-        if (checksLeft === 0) child.kill();
+        isDismissed ||= this.#dismissIfIdle(number);
+        if (checksLeft === 0 || isDismissed) child.kill();
         checksLeft--;
       });
       void child.exited.then((cause) => {
         stopWatching();
-        this.#lost(number, checksLeft < 0 ? 'it did not respond' : cause);
+        if (!isDismissed) this.#lost(number, checksLeft < 0 ? 'it did not respond' : cause);
       });
       return child;
     } catch (thrown) {
@@ -136,6 +140,15 @@ export class TransferWorkers implements Transfers {
       this.#lost(number, error.message);
       throw error;
     }
+  }
+
+  /** Returns true if the worker gets no more transfers. */
+  #dismissIfIdle(number: number): boolean {
+    const worker = this.#workers.get(number);
+    const isIdle =
+      worker?.transfers === 0 && this.options.clock.monotonicMs() - worker.usedMs >= TRANSFER_WORKER_IDLE_MS;
+    if (isIdle) this.#workers.delete(number);
+    return isIdle;
   }
 
   #lost(number: number, cause: string): void {

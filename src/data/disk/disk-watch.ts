@@ -22,16 +22,18 @@ import type { Member } from './identity/membership.js';
 import { ReserveFile } from './device/reserve-file.js';
 import { tryWriting } from './device/trial.js';
 import {
+  DISK_IDLE_MS,
   DISK_PROBE_INTERVAL_MS,
   DISK_RETRY_MS_MAX,
   DISK_STALL_MS,
   DISK_STEADY_MS,
   DISK_SUSPECT_MS,
   DISK_SUSPICION_MS,
+  IDLE_PROBE_INTERVAL_MS,
   LATE_RETRY_MS_MAX,
   LATE_STEADY_MS,
-  STORE_RETRY_MS,
   STORE_PROBE_INTERVAL_MS,
+  STORE_RETRY_MS,
 } from './limits.js';
 import { isStoreAddress } from './identity/disk-opener.js';
 
@@ -86,6 +88,8 @@ export class DiskWatch implements SetMember {
   /** When the probe under way began. */
   #probingSinceMs: number | undefined;
   #probedMs = -Infinity;
+  #tickedMs = -Infinity;
+  #used: { readonly operations: number | undefined; readonly atMs: number } = { operations: undefined, atMs: 0 };
   #suspectUntilMs = -Infinity;
   #failures = 0;
   #returned: boolean;
@@ -109,6 +113,19 @@ export class DiskWatch implements SetMember {
 
   get reservedBytes(): number {
     return this.#reserve?.heldBytes ?? 0;
+  }
+
+  /** Runs the regular checks. A local disk that has long been unused gets them less often. */
+  tick(): void {
+    const nowMs = this.#host.clock.monotonicMs();
+    const traffic = this.#disk?.remote || this.#readOnly ? undefined : this.#disk?.traffic?.();
+    const operations = traffic && traffic.read.operations + traffic.write.operations;
+    if (operations === undefined || operations !== this.#used.operations) this.#used = { operations, atMs: nowMs };
+    const isIdle = nowMs - this.#used.atMs >= DISK_IDLE_MS;
+    if (isIdle && nowMs - this.#tickedMs < IDLE_PROBE_INTERVAL_MS - DISK_PROBE_INTERVAL_MS / 2) return;
+    this.#tickedMs = nowMs;
+    void this.check();
+    void this.checkReserve();
   }
 
   /** Allocates or releases the reserve, depending on the disk's free space. Never rejects. */

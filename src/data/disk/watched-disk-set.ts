@@ -428,10 +428,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       if (this.#closed) return;
       this.#arrangeReadOnly();
       this.#options.gate?.retry();
-      for (const watch of this.#watches.values()) {
-        void watch.check();
-        void watch.checkReserve();
-      }
+      for (const watch of this.#watches.values()) watch.tick();
       const due = this.clock.monotonicMs() - this.#searchedAtMs >= DISK_SEARCH_INTERVAL_MS;
       if (due && [...this.#watches.values()].some((watch) => watch.absent)) void this.#search();
     });

@@ -3,6 +3,7 @@
  * reads the full status only if there is one, if the tracker waits for one, or after STATUS_INTERVAL_MS. Nothing in the
  * pool waits for this service.
  */
+import { hash } from 'node:crypto';
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -74,6 +75,8 @@ export class EventService {
   #stopped: Promise<void> | undefined;
   readonly #loops: Cancel[] = [];
   #signs = '';
+  /** The health in the last status, or why there was none. */
+  #observed = '';
   #statusAtMs = -Infinity;
 
   constructor(options: EventServiceOptions) {
@@ -152,6 +155,13 @@ export class EventService {
     ]);
   }
 
+  /** Changes whenever the status is likely to have changed. It is null while nothing watches the pool. */
+  get statusStamp(): string | null {
+    if (this.#parts === undefined) return null;
+    const { position } = this.#options.pool.log.head;
+    return hash('sha256', `${this.#signsNow(this.#parts)} ${this.#observed} ${position}`);
+  }
+
   async #watch(): Promise<void> {
     // On a slow system disk the first attempt may still be running.
     await this.#opening;
@@ -175,6 +185,7 @@ export class EventService {
     this.#signs = this.#signsNow(parts);
     const status = await this.#options.status().catch((thrown: unknown) => asOperatingError(thrown));
     this.#statusAtMs = systemClock.monotonicMs() + STATUS_INTERVAL_MS;
+    this.#observed = status instanceof OperatingError ? status.code : status.health;
     if (status instanceof OperatingError) parts.tracker.observeFailure(status.code);
     else parts.tracker.observe(status, this.#damage, last, clusterConditions(this.#options.cluster?.outages()));
     await parts.dispatcher.dispatch();

@@ -43,6 +43,8 @@ function etcdArguments(host: Host, members: readonly Member[] | undefined): stri
     'data-dir': etcdFolder(host),
     'auto-compaction-retention': '5m',
     'enable-grpc-gateway': 'false',
+    // This is the most that the default election timeout allows, and halves the work of an idle etcd.
+    'heartbeat-interval': '200',
     'pre-vote': 'true',
     'listen-client-urls': urlOf(local, 'etcd'),
     'advertise-client-urls': urlOf(host, 'etcd'),

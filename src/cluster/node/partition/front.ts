@@ -128,6 +128,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   #opened: OpenPartition | undefined;
   #ownedAccounts: OwnedAccounts | undefined;
   #copiedAccounts: CopiedAccounts | undefined;
+  #isInFirstEtcd = false;
   #stopPolling: Cancel | undefined;
   #stopFollowingUsage: Cancel | undefined;
   #id: string | undefined;
@@ -193,6 +194,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
       const copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
         this.#caller.call(0, 'accounts', undefined),
       );
+      this.#isInFirstEtcd = (await this.#options.kv.logEtcds?.of(leadership.partition)) === undefined;
       this.#copiedAccounts = copied;
       this.#stopPolling = copied.follow(this.#options.kv, systemClock);
     }
@@ -444,7 +446,10 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   /** A commit is visible before it is in etcd, and another leader may have taken over. */
   async #confirm(): Promise<void> {
-    await Promise.all([must(this.#opened, 'the pool is open').durable(), this.#options.leadership.confirm()]);
+    const { leadership } = this.#options;
+    // The requests that begin and those that end then share one call to etcd.
+    const shared = this.#isInFirstEtcd ? this.#copiedAccounts?.readRevision() : undefined;
+    await Promise.all([must(this.#opened, 'the pool is open').durable(), shared ?? leadership.confirm()]);
   }
 
   /** An error reveals as much of the partition's state as a result does. */

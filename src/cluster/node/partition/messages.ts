@@ -13,6 +13,9 @@ export type Assignment = v.InferOutput<typeof assignmentSchema>;
 /** The daemon reports this often that its event loop runs. */
 export const HEARTBEAT_MS = 500;
 
+/** With this argument, a waiting daemon also loads the AWS SDK. */
+export const WITH_SDK = 'with-sdk';
+
 /** The exit status with which a daemon asks the node for another one under the same leadership. */
 export const EXIT_REOPEN = 75;
 

@@ -1,7 +1,11 @@
 /** Finds the URL and the keys of a bucket. The AWS SDK is loaded only if the address or the caller leaves them open. */
 import type { S3Client } from '@aws-sdk/client-s3';
+import { LRUCache } from 'lru-cache';
 import { ignoreFailure } from '../../../base/errors.js';
+import { POOL_DISKS_MAX } from '../../../base/limits.js';
+import { type Agents, createAgents } from '../../../base/net/agents.js';
 import { followEndpoint, hostOfPrefix, ownStoreSocket } from '../../../base/net/host-access.js';
+import { SHARED_READS } from '../../../base/net/shared-reads.js';
 import type { StoreAddress } from './address.js';
 import type { BucketAccess } from './bucket-http.js';
 import type { StoreCredentials } from './credentials.js';
@@ -48,6 +52,16 @@ function locator(parsed: StoreAddress, sdk: LazySdk): BucketAccess['url'] {
   };
 }
 
+/** A checkpoint opens clients of its own, which would each pay for a TLS handshake. */
+const hostAgents = new LRUCache<string, Agents>({ max: POOL_DISKS_MAX });
+
+function agentsOfHost(id: string, ca: string | undefined): Agents {
+  const key = `${id} ${ca}`;
+  const agents = hostAgents.get(key) ?? createAgents({ ca, idleMs: HOST_IDLE_CONNECTION_MS, onread: SHARED_READS });
+  hostAgents.set(key, agents);
+  return agents;
+}
+
 export function accessOf({ address, parsed, ca, keys }: GivenAccess, sdk: LazySdk): BucketAccess {
   const { region = 'us-east-1', cluster, prefix } = parsed;
   // A host's id is both its access key and the prefix in its store.
@@ -58,7 +72,7 @@ export function accessOf({ address, parsed, ca, keys }: GivenAccess, sdk: LazySd
     ca,
     url: locator(parsed, sdk),
     keys: async () => keys ?? (await sdk.client()).config.credentials(),
-    idleMs: cluster === undefined ? undefined : HOST_IDLE_CONNECTION_MS,
+    sharedAgents: cluster === undefined ? undefined : agentsOfHost(hostOfPrefix(prefix), ca),
     localSocket: isOwnStore ? ownStoreSocket(cluster) : undefined,
   };
 }

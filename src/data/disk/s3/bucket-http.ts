@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import { type Agent, type IncomingHttpHeaders, type IncomingMessage, request, type RequestOptions } from 'node:http';
 import { systemClock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
-import { createAgents } from '../../../base/net/agents.js';
+import { type Agents, createAgents } from '../../../base/net/agents.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
 import { SHARED_READS } from '../../../base/net/shared-reads.js';
 import { sha256, signHeaders, signingKey } from '../../../base/net/signing.js';
@@ -37,8 +37,8 @@ export interface BucketAccess {
   /** Returns the URL of the bucket. It is asked before a new connection is opened. */
   readonly url: () => Promise<URL>;
   readonly keys: () => Promise<StoreCredentials>;
-  /** The time for which an idle connection is kept, if the server is known to allow more than the usual. */
-  readonly idleMs: number | undefined;
+  /** Connections that outlive this client. */
+  readonly sharedAgents: Agents | undefined;
   /** A Unix socket at which the same store may listen. */
   readonly localSocket: string | undefined;
 }
@@ -53,8 +53,14 @@ function defined(fields: Fields = {}): Map<string, string> {
 
 const idleSockets = ({ freeSockets }: Agent) => Object.values(freeSockets).flatMap((sockets) => sockets ?? []);
 
+/** Node names an agent's connections by their host and port. */
+function isConnected({ freeSockets }: Agent, { hostname, port }: URL): boolean {
+  const prefix = `${withoutBrackets(hostname)}:${port}`;
+  return Object.keys(freeSockets).some((name) => name.startsWith(prefix));
+}
+
 export class BucketHttp {
-  readonly #agents: ReturnType<typeof createAgents>;
+  readonly #agents: Agents;
   #url: URL | undefined;
   #signing: { readonly secret: string; readonly scope: string; readonly key: Buffer } | undefined;
   /** How far the store's clock is ahead, once it has refused a request for that. */
@@ -62,7 +68,7 @@ export class BucketHttp {
   #localFailedMs = -Infinity;
 
   constructor(private readonly access: BucketAccess) {
-    this.#agents = createAgents({ ca: access.ca, idleMs: access.idleMs, onread: SHARED_READS });
+    this.#agents = access.sharedAgents ?? createAgents({ ca: access.ca, onread: SHARED_READS });
   }
 
   /**
@@ -93,7 +99,9 @@ export class BucketHttp {
     return document;
   }
 
+  /** The caller abandons the attempts in progress. */
   close(): void {
+    if (this.access.sharedAgents !== undefined) return;
     for (const agent of Object.values(this.#agents)) agent.destroy();
   }
 
@@ -109,8 +117,10 @@ export class BucketHttp {
     const keys = await this.access.keys();
     const isLocal = localSocket !== undefined && systemClock.monotonicMs() - this.#localFailedMs >= LOCAL_RETRY_MS;
     const agentFor = ({ protocol }: URL): Agent => (protocol === 'https:' && !isLocal ? httpsAgent : httpAgent);
+    const known = this.#url;
     const url =
-      this.#url !== undefined && idleSockets(agentFor(this.#url)).length > 0 ? this.#url : await this.#locate();
+      known !== undefined && (isLocal || isConnected(agentFor(known), known)) ? known : await this.access.url();
+    this.#url = url;
     const { protocol, hostname, port } = url;
     const place = isLocal ? { socketPath: localSocket } : { protocol, hostname: withoutBrackets(hostname), port };
     try {
@@ -126,13 +136,6 @@ export class BucketHttp {
       this.#localFailedMs = systemClock.monotonicMs();
       return this.#exchange(call, attempt);
     }
-  }
-
-  async #locate(): Promise<URL> {
-    const url = await this.access.url();
-    if (url.host !== this.#url?.host) this.#closeIdle();
-    this.#url = url;
-    return url;
   }
 
   #closeIdle(): void {

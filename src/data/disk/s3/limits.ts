@@ -81,7 +81,7 @@ export const CREDENTIALS_REQUEST_MS = 30_000;
 export const DOCUMENT_BYTES_MAX = 4096 * KiB;
 /** Requests are signed with the store's time once a refusal shows that it differs by this much. */
 export const CLOCK_SKEW_SECONDS = 240;
-/** An idle connection to the store of a cluster's host is kept for this long. That server waits four times as long. */
-export const HOST_IDLE_CONNECTION_MS = 30_000;
+/** An idle connection to the store of a cluster's host is kept for this long. That server waits two minutes. */
+export const HOST_IDLE_CONNECTION_MS = 90_000;
 /** A host uses the network to its own store for this long after the store's Unix socket has failed. */
 export const LOCAL_RETRY_MS = 10_000;

@@ -97,6 +97,9 @@ export class Collector {
   #freedBlobs = 0;
   #freedBytes = 0;
 
+  /** The position of the log at which there was nothing to collect. */
+  #emptyAt: number | undefined;
+
   constructor(options: CollectorOptions) {
     this.#options = options;
     const waiting = this.#waiting;
@@ -110,7 +113,7 @@ export class Collector {
       // An undecided pool still frees what was written after the recovery.
       effect: 'writes',
       everyMs: BACKGROUND_INTERVAL_MS,
-      step: () => this.collect(),
+      step: () => this.#collectAfterChange(),
       undone: () => [...waiting.values()].at(-1)?.error,
     });
   }
@@ -156,10 +159,16 @@ export class Collector {
     return this.#freedBlobs > before;
   }
 
+  async #collectAfterChange(): Promise<void> {
+    if (this.#options.namespace.metadataStore.index.headPosition !== this.#emptyAt) await this.collect();
+  }
+
   /** @param urgent make the log durable instead of leaving the rows for a later round */
   async #collect(urgent: boolean): Promise<void> {
-    await this.#dropContents();
     const { index } = this.#options.namespace.metadataStore;
+    const { headPosition } = index;
+    this.#emptyAt = undefined;
+    await this.#dropContents();
     if (urgent) this.#found = undefined;
     const undecided = Math.max(await undecidedEpoch(index), await unverifiedLoansEpoch(index));
     const skips = !urgent && undecided > 0 && this.#options.clock.monotonicMs() < this.#skipsUntilMs;
@@ -176,6 +185,8 @@ export class Collector {
       }
       this.#found = undefined;
       await this.#free(rows);
+      const isEmpty = start === undefined && rows.length === 0 && this.#waiting.size === 0;
+      if (isEmpty) this.#emptyAt = headPosition;
       if (rows.length < COLLECT_FOUND_MAX) return;
       start = keyAfter(must(rows.at(-1), 'as many as there may be').key);
     }

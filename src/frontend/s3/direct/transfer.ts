@@ -7,7 +7,8 @@ import type { Socket } from 'node:net';
 import { must } from '../../../base/assert.js';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
-import { freeChunk } from '../../../base/data/free-chunk.js';
+import { freePiece } from '../../../base/data/chunk-queue.js';
+import { SocketReader } from '../../../base/data/socket-reader.js';
 import { allSettled, ignoreFailure, refuse } from '../../../base/errors.js';
 import type { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
 import type { BlobSender, Span } from '../../../data/storage/api/direct.js';
@@ -96,18 +97,17 @@ export class Transfer {
 
   /** The router leaves the body with the client until it gets a byte. */
   #source(): Source {
-    let pieces: AsyncIterator<Buffer, undefined> | undefined;
+    let reader: SocketReader | undefined;
     return {
       next: async () => {
-        if (pieces === undefined) this.body.write('\n');
-        pieces ??= this.body[Symbol.asyncIterator]() as AsyncIterator<Buffer, undefined>;
-        const piece = (
-          (await pieces.next().catch(ignoreFailure)) ?? refuse('ECONNRESET', 'the router has ended the upload')
-        ).value;
+        if (reader === undefined) this.body.write('\n');
+        reader ??= new SocketReader(this.body);
+        const piece = await reader.read();
+        if (piece === undefined && !this.body.readableEnded) refuse('ECONNRESET', 'the router has ended the upload');
         this.#bytes += piece?.length ?? 0;
         return piece;
       },
-      free: freeChunk,
+      free: freePiece,
     };
   }
 

@@ -1,0 +1,48 @@
+/** Follows the status of a host's store. A healthy one is asked for that only after a change, because it is costly. */
+import { requestStatus } from '../../admin/client/pool-status.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import type { Client } from '../../admin/operations.js';
+import { systemClock } from '../../base/async/clock.js';
+import { within } from '../../base/async/waiting.js';
+import { ignoreFailure } from '../../base/errors.js';
+import { storePool } from '../../pool/config/partition-name.js';
+import type { Host } from './machine/host.js';
+import { HEALTHY_STORE_MS, STORE_ANSWER_MS, USAGE_REPORT_MS } from './machine/limits.js';
+import { askPool } from './machine/pools.js';
+
+interface Answer {
+  readonly status: StatusReport;
+  readonly stamp: string | null;
+  readonly atMs: number;
+}
+
+export class StoreWatch {
+  /** The last answer, if the store was healthy. */
+  #good: Answer | undefined;
+  #askedMs = -Infinity;
+
+  constructor(private readonly host: Host) {}
+
+  /** Resolves with undefined if the store does not answer. */
+  async status(): Promise<StatusReport | undefined> {
+    const { host } = this;
+    const nowMs = systemClock.monotonicMs();
+    if (this.#good !== undefined && nowMs - this.#askedMs < HEALTHY_STORE_MS) return this.#good.status;
+
+    this.#askedMs = nowMs;
+    const asking = askPool(host, storePool(host.cluster), (client) => this.#ask(client)).catch(ignoreFailure);
+    const answer = await within(systemClock, STORE_ANSWER_MS, asking);
+    this.#good = answer?.status.health === 'good' ? answer : undefined;
+    return answer?.status;
+  }
+
+  async #ask(client: Client): Promise<Answer> {
+    const atMs = systemClock.monotonicMs();
+    const last = this.#good;
+    // The store of an earlier release lacks this operation.
+    const stamped = await client.request({ verb: 'status-stamp' }).catch(ignoreFailure);
+    const stamp = stamped?.stamp ?? null;
+    if (stamp !== null && stamp === last?.stamp && atMs - last.atMs < USAGE_REPORT_MS) return last;
+    return { status: await requestStatus(client), stamp, atMs };
+  }
+}
