@@ -134,3 +134,5 @@ export const SPREAD_REST_FACTOR = 20;
  * this time.
  */
 export const DISK_ERRORS_SAVE_MS = 10_000;
+/** The count of the disks' contents stays valid for this much longer while the index does not change. */
+export const DISK_CONTENTS_UNCHANGED_MS = 3_600_000;

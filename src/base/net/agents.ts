@@ -145,10 +145,7 @@ function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | un
 }
 
 /** The AWS SDK takes the result as its `requestHandler`. Idle connections do not keep the process alive. */
-export function createAgents({ ca, onread, idleMs = IDLE_CONNECTION_MS }: AgentOptions = {}): Record<
-  'httpAgent' | 'httpsAgent',
-  HttpAgent
-> {
+export function createAgents({ ca, onread, idleMs = IDLE_CONNECTION_MS }: AgentOptions = {}): Agents {
   const options = {
     keepAlive: true,
     timeout: idleMs,

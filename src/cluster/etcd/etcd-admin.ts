@@ -20,6 +20,8 @@ export class EtcdAdmin {
   /** The connections for the regular questions to single members, by URL. */
   readonly #kept = new Map<string, Endpoint>();
 
+  #lastMembers: Member[] | undefined;
+
   private constructor(private readonly opened: Awaited<ReturnType<typeof openEndpoints>>) {}
 
   static async connect(settings: EtcdSettings, clusterName: string): Promise<EtcdAdmin> {
@@ -35,8 +37,15 @@ export class EtcdAdmin {
   members(): Promise<Member[]> {
     return this.opened.first.run(true, async (endpoint) => {
       await endpoint.probe();
-      return (await endpoint.call('Cluster/MemberList', {}, ETCD_PROBE_MS)).members;
+      const { members } = await endpoint.call('Cluster/MemberList', {}, ETCD_PROBE_MS);
+      this.#lastMembers = members;
+      return members;
     });
+  }
+
+  /** Returns the last result of `members`, for a process that calls that regularly. */
+  async knownMembers(): Promise<Member[]> {
+    return this.#lastMembers ?? this.members();
   }
 
   /** A learner has no vote, so adding one never costs the majority. */

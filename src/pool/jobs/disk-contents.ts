@@ -19,7 +19,12 @@ import {
 } from '../../engine/durability/survey/survey.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import type { Locations } from '../../engine/namespace/transactions/locations.js';
-import { DISK_CONTENTS_AGE_MS, DISK_CONTENTS_SHARE, DISK_CONTENTS_WAIT_MS } from '../limits.js';
+import {
+  DISK_CONTENTS_AGE_MS,
+  DISK_CONTENTS_SHARE,
+  DISK_CONTENTS_UNCHANGED_MS,
+  DISK_CONTENTS_WAIT_MS,
+} from '../limits.js';
 import type { JobRunner } from './jobs.js';
 
 export interface CountedContents {
@@ -52,6 +57,7 @@ export class DiskContents {
   #freshUntilMs = -Infinity;
   #counting: Promise<void> | undefined;
   #stopped = false;
+  #countedInputs: string | undefined;
   #countedMoves: readonly unknown[] | undefined;
   /** Even an outdated count is repeated no sooner, so that counting takes at most half of the time. */
   #restsUntilMs = -Infinity;
@@ -96,9 +102,22 @@ export class DiskContents {
     return this.#known && { ...this.#known, codes: [...this.#known.codes, ...(this.#placed[0]?.codes ?? [])] };
   }
 
+  /** Describes all that a count depends on. */
+  get #inputs(): string {
+    const online = this.#disks.members().map(({ member, disk }) => [member.number, disk !== undefined]);
+    return JSON.stringify([this.#index.headPosition, online]);
+  }
+
+  get #isDue(): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    if (this.isOutdated) return nowMs >= this.#restsUntilMs;
+    const isUnchanged = this.#inputs === this.#countedInputs && this.#known?.damagedRows === 0;
+    return nowMs >= this.#freshUntilMs + (isUnchanged ? DISK_CONTENTS_UNCHANGED_MS : 0);
+  }
+
   /** Returns the latest complete count, or undefined if there is none yet. Starts a new count if that one is old. */
   async current({ waits = false } = {}): Promise<CountedContents | undefined> {
-    if (!this.#stopped && this.#clock.monotonicMs() >= (this.isOutdated ? this.#restsUntilMs : this.#freshUntilMs)) {
+    if (!this.#stopped && this.#isDue) {
       this.#counting ??= this.#count().finally(() => {
         this.#counting = undefined;
       });
@@ -138,6 +157,7 @@ export class DiskContents {
       this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])),
     );
     const moves = this.#lastMoves();
+    const inputs = this.#inputs;
     const tally = this.#newTally();
     const step = (): void => {
       if (this.#stopped) throw new Stopped();
@@ -148,6 +168,7 @@ export class DiskContents {
       await tallyBorrowed(this.#index, this.#clock, step, tally);
       const { codes } = tally;
       this.#placed.shift();
+      this.#countedInputs = inputs;
       this.#known = {
         disks: contents,
         codes,

@@ -143,7 +143,7 @@ export async function otherVoters(etcd: EtcdAdmin, member?: Member): Promise<{ a
 /** Shrinks the file of this host's member. Only one member pauses for that at a time, and only while all others run. */
 export async function reclaimSpace(connection: Connection, log: Log, unusedBytesMin = UNUSED_BYTES_MIN): Promise<void> {
   const { host, etcd } = connection;
-  const own = memberOf(await etcd.members(), host);
+  const own = memberOf(await etcd.knownMembers(), host);
   if (own === undefined || own.isLearner) return;
   const { fileBytes, usedBytes, isFull } = await etcd.space(own);
   const unusedBytes = fileBytes - usedBytes;
@@ -167,7 +167,7 @@ export async function reclaimSpace(connection: Connection, log: Log, unusedBytes
 
 /** @throws OperatingError ENOTCONN if this host has a member that votes, but does not answer */
 export async function checkMember({ host, etcd }: Connection): Promise<void> {
-  const own = memberOf(await etcd.members(), host);
+  const own = memberOf(await etcd.knownMembers(), host);
   if (own === undefined || own.isLearner) return;
   const answers = await etcd.isHealthy(own);
   if (!answers) refuse('ENOTCONN', 'it does not answer');
