@@ -92,7 +92,7 @@ export const COMMIT_INLINE_BYTES_MAX = 128 * KiB;
 /** A read of up to this size that lies within one shard first asks only that shard's disk. */
 export const READ_ALONE_BYTES_MAX = 64 * KiB;
 /** A large pooled buffer that was not used for this long is returned to the system. */
-export const BUFFERS_REST_MS = 4_000;
+export const BUFFERS_REST_MS = 1_000;
 /** The pause between two checks of a background service for work. */
 export const BACKGROUND_INTERVAL_MS = 500;
 /** The most pieces of cleanup that wait to be repeated. The next start finds the others. */

@@ -7,7 +7,9 @@ import { percentEncode, percentEncodePath } from '../values/percent-encoding.js'
 export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 const SIGNED_NAME = /^(?:host$|content-type$|content-md5$|x-amz-)/;
 
-export const sha256 = (bytes: string): string => hash('sha256', Buffer.from(bytes, 'latin1'));
+/** Text has one character for each byte. */
+export const sha256 = (bytes: string | Uint8Array): string =>
+  hash('sha256', typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes);
 export const sign = (key: Buffer, text: string): string => createHmac('sha256', key).update(text).digest('hex');
 
 /** @param scope DATE/REGION/SERVICE/aws4_request */

@@ -6,10 +6,11 @@
  *   write, append, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
  */
 import { Buffer } from 'node:buffer';
+import { lengthOf } from '../../base/data/bytes.js';
 import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse, OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { keyAfter } from '../../metadata/index/kv/keys.js';
 import { classOf, withClass } from '../../metadata/index/schema/class-rows.js';
@@ -116,6 +117,40 @@ export class ContentDraft implements OwnDraft {
       this.#storing = this.#store(data, offset);
     }
     await this.#awaitStore();
+  }
+
+  async appendRun(blobs: readonly Uint8Array[]): Promise<void> {
+    const bytes = lengthOf(blobs);
+    assert(
+      this.size + bytes <= this.#expectedBytes && this.#buffer === undefined,
+      'a draft gets the announced bytes in one way',
+    );
+    await this.#awaitStore();
+    const offset = this.size;
+    this.size += bytes;
+    this.#storing = this.#attempt(() => this.#storeRun(blobs, offset));
+    await this.#awaitStore();
+  }
+
+  /** The writer takes blobs in the order of the calls, so no other upload comes between these. */
+  async #storeRun(blobs: readonly Uint8Array[], start: number): Promise<void> {
+    const { writer, writeBack } = this.#options;
+    await writeBack.room(lengthOf(blobs), this.storageClass);
+    const bypassesCache = start + lengthOf(blobs) >= OBJECT_DIRECT_BYTES_MIN;
+    const writes = blobs.map((data) => ({
+      bytes: data.length,
+      outcome: writer.store(data, this.storageClass, bypassesCache).catch(asOperatingError),
+    }));
+    let offset = start;
+    let failure: OperatingError | undefined;
+    for (const { bytes, outcome } of writes) {
+      const stored = await outcome;
+      if (stored instanceof OperatingError) failure ??= stored;
+      else if (failure !== undefined) await writer.abandon(stored);
+      else failure = await this.#register(stored, offset, bytes).then(() => undefined, asOperatingError);
+      offset += bytes;
+    }
+    if (failure !== undefined) throw failure;
   }
 
   async appendFrom(content: RemoteContent): Promise<boolean> {

@@ -48,6 +48,11 @@ export class DraftBuffers {
     return this.taken.get('') <= this.#bytesMax / 3;
   }
 
+  /** True if an upload should keep its full buffers until they make a run, because others would come between them. */
+  get allowsRuns(): boolean {
+    return this.users.get('') > 1 && this.taken.get('') <= this.#bytesMax / 4;
+  }
+
   /** Counts an upload that will take buffers. @throws OperatingError EAGAIN */
   join(): void {
     if (this.users.get('') >= DRAFTS_MAX) refuse('EAGAIN', `${DRAFTS_MAX} large uploads are in progress`);

@@ -68,10 +68,12 @@ export const COMMIT_DELAY_MS = 3;
  */
 export const VOTER_HEDGE_MS_MIN = 5;
 /**
- * A partial batch is applied to the durable replicas after this delay. Rows that live for less time may never be
- * written.
+ * A partial batch is applied to the durable replicas when the log has been quiet for this long. Rows that live for
+ * less time may never be written.
  */
 export const REPLICA_INTERVAL_MS = 5_000;
+/** A busy log puts that off for at most this long. Each batch takes a rotating disk half a second, in eight flushes. */
+export const REPLICA_DELAY_MS_MAX = 30_000;
 /** The retry interval for a voter that failed while its disk stayed online, for example because the disk is full. */
 export const VOTER_RETRY_MS = 5_000;
 /** How often recovery is attempted if voters fail during it. After that the log opens read-only. */

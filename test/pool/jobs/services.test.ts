@@ -156,6 +156,8 @@ t.test('the collector: a disk that frees nothing, and an index that cannot be re
   for await (const found of rig.storage.scanRecords(5, undefined, { frames: false })) {
     if (found.kind === 'record') test.not(found.blob, blob, 'all of it is freed');
   }
+  // The collector reads the index only after a change.
+  await rig.write('g', 1);
   const scan = rig.index.scan.bind(rig.index);
   rig.index.scan = () => Promise.reject(new OperatingError('EIO', 'the index cannot be read'));
   // The repacker runs on the rig's clock, so it may meet the fault too.

@@ -3,7 +3,7 @@
  * reads the full status only if there is one, if the tracker waits for one, or after STATUS_INTERVAL_MS. Nothing in the
  * pool waits for this service.
  */
-import { hash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
 import { systemClock, type Cancel } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
@@ -159,7 +159,7 @@ export class EventService {
   get statusStamp(): string | null {
     if (this.#parts === undefined) return null;
     const { position } = this.#options.pool.log.head;
-    return hash('sha256', `${this.#signsNow(this.#parts)} ${this.#observed} ${position}`);
+    return String(crc32(`${this.#signsNow(this.#parts)} ${this.#observed} ${position} ${process.pid}`));
   }
 
   async #watch(): Promise<void> {

@@ -3,7 +3,6 @@
  * What the store then accepts is used for a while, after which the full set is tried again.
  */
 import { Buffer } from 'node:buffer';
-import { hash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import zlib from 'node:zlib';
 import { must } from '../../../base/assert.js';
@@ -12,6 +11,7 @@ import { md5Of } from '../../../base/crypto/md5.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import { crc32c, OPAQUE_ETAG_HEADER } from '../../../base/data/store-writes.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { sha256 } from '../../../base/net/signing.js';
 import type { BucketHttp } from './bucket-http.js';
 import { isTransient, statusOf } from './failures.js';
 import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS } from './limits.js';
@@ -106,10 +106,10 @@ export class ObjectWriter {
       'if-none-match': headers.has('condition') ? '*' : undefined,
       expect: headers.has('expect') ? '100-continue' : undefined,
     };
-    const sha256 = isLarge ? undefined : hash('sha256', Buffer.concat(content));
+    const payload = isLarge ? undefined : sha256(Buffer.concat(content));
     const send = async (attempt: Attempt): Promise<IncomingHttpHeaders> => {
       const body = new UploadBody(content, this.clock, isLarge ? options.pace : undefined);
-      const answer = await this.http.ask({ method: 'PUT', key, headers: fields, body, sha256 }, attempt);
+      const answer = await this.http.ask({ method: 'PUT', key, headers: fields, body, sha256: payload }, attempt);
       // Each upload would wait in vain.
       if (headers.has('expect') && !body.wasInvited) this.#refusedMs.set('expect', this.clock.monotonicMs());
       return answer.headers;

@@ -1,10 +1,11 @@
 /** The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand. */
 import { Buffer } from 'node:buffer';
-import { hash } from 'node:crypto';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
+import { md5Of } from '../../../base/crypto/md5.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import { parseStoreSpace, SPACE_HEADER, type StoreSpace } from '../../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
+import { sha256 } from '../../../base/net/signing.js';
 import { escapeXml } from '../../../base/values/xml-text.js';
 import type { ListedPage, ListOptions, ReadRange } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
@@ -199,9 +200,9 @@ export class S3ObjectClient implements VersionedClient {
       const result = await this.#document({
         method: 'POST',
         query: { delete: '' },
-        headers: { 'content-type': 'application/xml', 'content-md5': hash('md5', xml, 'base64') },
+        headers: { 'content-type': 'application/xml', 'content-md5': await md5Of([xml], systemClock) },
         body: new UploadBody([xml], systemClock),
-        sha256: hash('sha256', xml),
+        sha256: sha256(xml),
       });
       const failed = new Set(result.all('Error').map((error) => error.textOf('Key')));
       return keys.filter((key) => failed.has(key) || failed.has(undefined));

@@ -219,6 +219,8 @@ export interface OwnDraft extends Draft {
    * @param isLast true if nothing follows, so that a few bytes need no blob
    */
   append(data: Uint8Array, isLast: boolean): Promise<void>;
+  /** Works like `append` for several blobs, which become neighbours on the disks. */
+  appendRun(blobs: readonly Uint8Array[]): Promise<void>;
 }
 
 export interface PutOptions {

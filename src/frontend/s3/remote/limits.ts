@@ -59,3 +59,5 @@ export const DIRECT_PIECES_AHEAD = 2;
  */
 export const DIRECT_PIECES_MIN = 4;
 export const DIRECT_PIECES_MAX = 12;
+/** Parallel uploads are stored in runs of this many blobs, while `upload-memory` has the room. */
+export const RUN_BLOBS_MAX = 4;

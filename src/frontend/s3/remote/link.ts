@@ -17,6 +17,7 @@ import {
   PIECE_BYTES,
   PIECES_AHEAD,
   PIECES_MAX,
+  RUN_BLOBS_MAX,
   SMALL_BUFFERS_KEPT,
   SMALL_CONTENT_BYTES,
 } from './limits.js';
@@ -29,6 +30,8 @@ export interface LinkOptions extends DraftSizes {
   /** Returns counts that include those of the other workers. */
   readonly counts: (kind: 'uploadBytes' | 'uploads' | 'pieces' | 'directPieces') => Counts;
   readonly clock: Clock;
+  /** The stores of a cluster place their data themselves, so runs would gain nothing. */
+  readonly isPartition?: boolean;
 }
 
 /** Supplies the buffers of one range. */
@@ -49,6 +52,7 @@ export class Link {
   readonly small: BufferPool;
   /** A small content is at most one blob. */
   readonly smallBytesMax: number;
+  readonly runBlobsMax: number;
   readonly #pieces: BufferPool;
   readonly #piecesTaken: Counts;
   readonly #directPiecesMax: number;
@@ -57,11 +61,12 @@ export class Link {
   readonly #memory: SlabAllocator;
   #lastHandle = 0;
 
-  constructor({ channel, slabs, blobBytesMax, uploadMemoryBytes, counts, clock }: LinkOptions) {
+  constructor({ channel, slabs, blobBytesMax, uploadMemoryBytes, counts, clock, isPartition = false }: LinkOptions) {
     const memory = new SlabAllocator(slabs);
     this.#memory = memory;
     const resting = { keepMax: 0, clock };
     this.channel = channel;
+    this.runBlobsMax = isPartition ? 1 : RUN_BLOBS_MAX;
     this.blobs = new DraftBuffers(
       { blobBytesMax, uploadMemoryBytes },
       clock,

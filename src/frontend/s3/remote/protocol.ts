@@ -4,6 +4,7 @@ import type { BucketRules, Cause, EventRow, ReplicationStatus } from '../../../e
 import type { BlobPlaces, BlobRecipe, EncodedFields, Span } from '../../../data/storage/api/direct.js';
 import type { BucketSummary } from '../api/partition.js';
 import type { ServedOutbox, WithTerms } from '../api/store.js';
+import type { PackedListing } from './packed-listing.js';
 import type { SettingsChange } from './settings.js';
 import type { Place } from './shared-memory.js';
 
@@ -62,7 +63,7 @@ export interface StoreCalls {
     key: string,
     version: store.VersionId | undefined,
   ) => Promise<store.ObjectInfo | undefined>;
-  list: OnBucket<store.ObjectStore['list']>;
+  list: OnBucket<(bucket: store.Bucket, options: store.ListOptions) => Promise<PackedListing>>;
 
   /** @param wanted `info` if the content is not needed, or the place for a small content */
   open: (
@@ -83,7 +84,7 @@ export interface StoreCalls {
   readSpan: (range: Handle, offset: number, into: Place) => Promise<void>;
 
   draft: (draft: Handle, wanted: NewDraft) => Promise<void>;
-  append: (draft: Handle, data: Place) => Promise<void>;
+  append: (draft: Handle, blobs: readonly Place[]) => Promise<void>;
   /** The owner reaches the content through `encodeBlob` and `writeBlob`. */
   appendFrom: (draft: Handle, bytes: number) => Promise<boolean>;
   share: (draft: Handle, reader: Handle, start: number, end: number) => Promise<void>;

@@ -17,6 +17,8 @@ export class RemoteDraft implements Draft {
   /** The last `#filled` bytes of the content. */
   #buffer: Buffer | undefined;
   #filled = 0;
+  /** The full buffers that wait for more, so that a rotating disk can read them back without a seek. */
+  readonly #run: Buffer[] = [];
   /** True once the draft takes its buffers from `Link.blobs`. */
   #isLarge = false;
   /** Ends when the owner has stored all earlier buffers. It never rejects. */
@@ -69,6 +71,7 @@ export class RemoteDraft implements Draft {
       'the reader is of this store, and was opened for sharing',
     );
     assert(this.#filled === 0, 'written bytes do not precede shared ones');
+    if (this.#run.length > 0) await this.#storeRun();
     await this.#waitUntilStored();
     await this.link.channel.call('share', this.#handle, source.handle, start, end);
     this.size += end - start;
@@ -76,6 +79,7 @@ export class RemoteDraft implements Draft {
 
   /** Has `send` pass the content to the owner, which closes its draft in any case. */
   async publish<T>(send: (content: Content) => Promise<T>): Promise<T> {
+    if (this.#run.length > 0) await this.#storeRun();
     await this.#waitUntilStored();
     const { inOwner } = this;
     assert(inOwner !== undefined, 'a draft is published once');
@@ -92,6 +96,7 @@ export class RemoteDraft implements Draft {
     this.#isLarge = false;
     this.inOwner = undefined;
     if (buffer !== undefined) (isLarge ? link.blobs : link.small).give(buffer);
+    for (const full of this.#run.splice(0)) link.blobs.give(full);
     if (isLarge) link.blobs.leave();
     if (typeof inOwner === 'number') await link.channel.call('release', inOwner).catch(ignoreFailure);
   }
@@ -110,15 +115,24 @@ export class RemoteDraft implements Draft {
   }
 
   async #store(buffer: Buffer): Promise<void> {
-    const { link } = this;
-    await this.#waitUntilStored();
+    const { blobs, runBlobsMax } = this.link;
     this.#buffer = undefined;
     this.#filled = 0;
+    this.#run.push(buffer);
+    if (this.#run.length < runBlobsMax && this.size < this.expectedBytes && blobs.allowsRuns) return;
+    await this.#storeRun();
+    if (!blobs.plenty) await this.#waitUntilStored();
+  }
+
+  async #storeRun(): Promise<void> {
+    const { link } = this;
+    await this.#waitUntilStored();
+    const run = this.#run.splice(0);
+    const places = run.map((buffer) => link.placeOf(buffer, buffer.length));
     this.#storing = link.channel
-      .call('append', this.#handle, link.placeOf(buffer, buffer.length))
+      .call('append', this.#handle, places)
       .catch((error: unknown) => void (this.#failure = asOperatingError(error)))
-      .finally(() => link.blobs.give(buffer));
-    if (!link.blobs.plenty) await this.#waitUntilStored();
+      .finally(() => run.forEach((buffer) => link.blobs.give(buffer)));
   }
 
   async #waitUntilStored(): Promise<void> {

@@ -10,6 +10,7 @@ import type { Conditional, Purpose, ServedAccounts, ServedStore, WithTerms } fro
 import { AnswerCache, questionOf } from './answer-cache.js';
 import { RECHECKS_MAX } from './limits.js';
 import { Link, type LinkOptions } from './link.js';
+import { unpackListing } from './packed-listing.js';
 import {
   storedBytes,
   type Approved,
@@ -180,7 +181,7 @@ export class RemoteStore implements ServedStore {
   }
 
   list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
-    return this.#channel.call('list', nameOf(bucket), options);
+    return this.#channel.call('list', nameOf(bucket), options).then(unpackListing);
   }
 
   draft(...[bucket, key, bytes, storageClass, part, owner]: Parameters<ServedStore['draft']>): Promise<api.Draft> {

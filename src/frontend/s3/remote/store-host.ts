@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel } from '../../../base/async/clock.js';
+import { lengthOf } from '../../../base/data/bytes.js';
 import { crashOnBug, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import type * as api from '../../../engine/namespace/api/object-store.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
@@ -14,6 +15,7 @@ import { withCondition } from '../calls/condition.js';
 import type { Channel } from './channel.js';
 import { HostedRange } from './hosted-range.js';
 import { SETTINGS_ROWS_AT_A_TIME } from './limits.js';
+import { packListing } from './packed-listing.js';
 import type {
   Approved,
   BucketName,
@@ -187,18 +189,20 @@ export class StoreHost {
     };
   }
 
-  #append({ draft, bytesMax }: HostedDraft, place: Place, isLast: boolean): Promise<void> {
+  #contentAt({ draft, bytesMax }: HostedDraft, places: readonly Place[]): Uint8Array[] {
     const { slabs, store } = this.#options;
-    const data = bytesAt(slabs, place);
-    const fits = data.length > 0 && data.length <= store.blobBytesMax && draft.size + data.length <= bytesMax;
-    return fits ? draft.append(data, isLast) : misused('sent content that does not fit its draft');
+    const blobs = places.map((place) => bytesAt(slabs, place));
+    const areBlobs = blobs.every(({ length }) => length > 0 && length <= store.blobBytesMax);
+    const fits = areBlobs && draft.size + lengthOf(blobs) <= bytesMax;
+    return fits ? blobs : misused('sent content that does not fit its draft');
   }
 
   async #publish<T>([given, last]: Content, publish: (draft: api.Draft) => Promise<T>): Promise<T> {
     const hosted = typeof given === 'number' ? this.#draft(given) : await this.#newDraft(given);
     if (typeof given === 'number') this.#drafts.delete(given);
     try {
-      if (last !== undefined) await this.#append(hosted, last, true);
+      const [rest] = last === undefined ? [] : this.#contentAt(hosted, [last]);
+      if (rest !== undefined) await hosted.draft.append(rest, true);
       return await publish(hosted.draft);
     } finally {
       await hosted.draft.close();
@@ -251,7 +255,10 @@ export class StoreHost {
       read: (range, into) =>
         (this.#ranges.get(range) ?? misused('read a range that is not open')).fill(bytesAt(slabs, into)),
       draft: async (handle, wanted) => void this.#drafts.set(handle, await this.#newDraft(wanted)),
-      append: (draft, data) => this.#append(this.#draft(draft), data, false),
+      append: (handle, blobs) => {
+        const hosted = this.#draft(handle);
+        return hosted.draft.appendRun(this.#contentAt(hosted, blobs));
+      },
       share: (draft, reader, start, end) =>
         this.#draft(draft).draft.share(this.#reader(reader, start, end), start, end),
       put: (bucket, key, content, options) =>
@@ -308,7 +315,7 @@ export class StoreHost {
         this.#onSource(named, (source, bucket) => source.versions.bySourceId(bucket, key, id)),
       marker: (named, key, version) =>
         this.#onSource(named, (source, bucket) => source.versions.marker(bucket, key, version)),
-      list: (bucket, options) => store.list(this.#bucket(bucket), options),
+      list: async (bucket, options) => packListing(await store.list(this.#bucket(bucket), options)),
       delete: (bucket, key, options) => store.delete(this.#bucket(bucket), key, withCondition(options)),
       updateMetadata: (bucket, key, changes, version, approved, cause) =>
         ifApproved(approved, (check) =>

@@ -1,7 +1,5 @@
 /** What the daemon and a worker say to each other besides the calls of the store, and how their messages travel. */
-import type { Duplex } from 'node:stream';
-import { MessageStream } from '../../../base/async/message-stream.js';
-import { errnoName, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import { errnoName, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DraftSizes } from '../../../engine/namespace/api/draft-sizes.js';
@@ -11,7 +9,6 @@ import type { KeyPair, SharedServing } from '../api/shared-load.js';
 import { SLAB_BYTES } from '../remote/limits.js';
 import type { Slabs } from '../remote/shared-memory.js';
 import type { PackedRequest } from './ended-request.js';
-import { MESSAGE_BYTES_MAX } from './limits.js';
 
 /** The descriptors that a worker inherits. */
 export const DESCRIPTORS = { channel: 3, listener: 4, tables: 5, slabs: 6 } as const;
@@ -62,28 +59,6 @@ export interface DaemonCalls {
   /** See `PartitionServing`. */
   prepare: (bucket: string, key?: string) => Promise<void>;
   confirm: () => Promise<void>;
-}
-
-export class Messages {
-  readonly #stream: MessageStream;
-
-  constructor(socket: Duplex) {
-    this.#stream = new MessageStream(socket, MESSAGE_BYTES_MAX);
-    socket.on('error', () => socket.destroy());
-  }
-
-  send(payload: Buffer): void {
-    void this.#stream.write({ call: 0, payload });
-  }
-
-  /** Passes each message to `receive`, and resolves when the other side is gone. */
-  async listen(receive: (payload: Buffer) => void): Promise<void> {
-    for (;;) {
-      const message = await this.#stream.read().catch(ignoreFailure);
-      if (message === undefined) return;
-      receive(message.payload);
-    }
-  }
 }
 
 /** @throws OperatingError */

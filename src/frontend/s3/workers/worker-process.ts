@@ -18,7 +18,8 @@ import type { StoreNotices } from '../remote/protocol.js';
 import { StoreHost } from '../remote/store-host.js';
 import { unpackRequest } from './ended-request.js';
 import { SILENCE_CHECK_MS, SILENT_CHECKS_AT_START, SILENT_CHECKS_MAX, UNREAD_BYTES_MAX } from './limits.js';
-import { FileSlabs, Messages, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
+import { Messages } from './messages.js';
+import { FileSlabs, type DaemonCalls, type WorkerCalls, type WorkerSettings } from './protocol.js';
 
 /** A process that runs `worker.ts`. */
 export interface LaunchedWorker {

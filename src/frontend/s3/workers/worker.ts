@@ -18,11 +18,11 @@ import { RemoteStore } from '../remote/remote-store.js';
 import { startS3Server } from '../server.js';
 import { packRequest } from './ended-request.js';
 import { HEARTBEAT_MS, PROGRESS_MS } from './limits.js';
+import { Messages } from './messages.js';
 import {
   DESCRIPTORS,
   FileSlabs,
   mapMemory,
-  Messages,
   type DaemonCalls,
   type WorkerCalls,
   type WorkerSettings,
@@ -100,6 +100,7 @@ export class S3Worker {
       channel,
       slabs,
       ...sizes,
+      isPartition: partition !== undefined,
       clock,
       counts: (kind) => tables.counts(kind),
       generation: () => tables.generation,

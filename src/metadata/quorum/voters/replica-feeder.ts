@@ -4,11 +4,11 @@
  * owns it.
  *
  *   idle ──a full batch is durable──▶ each replica that lacks it is fed to the end of a batch ──all are done──▶ idle
- *     └───the interval passes──▶ each replica is fed as far as possible
+ *     └───the log pauses, or much time passes──▶ each replica is fed as far as possible
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { History } from '../history/history.js';
-import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../limits.js';
+import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_DELAY_MS_MAX, REPLICA_INTERVAL_MS } from '../limits.js';
 import type { VoterLink } from './voter-link.js';
 
 /** The parts of a voter that the feeder uses. */
@@ -32,6 +32,7 @@ export class ReplicaFeeder {
   /** The cached result of `replicasAt`, because every append needs it. */
   #followed = 0;
   #cancel: Cancel | undefined;
+  #changedMs = 0;
   #stopped = false;
 
   constructor(options: ReplicaFeederOptions) {
@@ -57,11 +58,16 @@ export class ReplicaFeeder {
   }
 
   #later(): void {
+    const { clock } = this.#options;
+    this.#changedMs = clock.monotonicMs();
     if (this.#cancel !== undefined || this.#stopped) return;
-    this.#cancel = this.#options.clock.after(REPLICA_INTERVAL_MS, () => {
-      this.#cancel = undefined;
-      this.#feedAll(() => Infinity);
-    });
+    const latestMs = this.#changedMs + REPLICA_DELAY_MS_MAX;
+    const feedIfDue = (): void => {
+      const leftMs = Math.min(this.#changedMs + REPLICA_INTERVAL_MS, latestMs) - clock.monotonicMs();
+      this.#cancel = leftMs >= 1 ? clock.after(leftMs, feedIfDue) : undefined;
+      if (this.#cancel === undefined) this.#feedAll(() => Infinity);
+    };
+    feedIfDue();
   }
 
   #feedAll(endOf: (link: FedVoter) => number): void {

@@ -150,11 +150,11 @@ t.test('a wrong handle, place or range fails only its call', async (t) => {
   const calls = [
     channel.call('partsOfObject', draft),
     channel.call('read', reader, [0, 1]),
-    channel.call('append', unknown, [0, 1]),
-    channel.call('append', draft, [0, 0]),
-    channel.call('append', draft, tooLong),
+    channel.call('append', unknown, [[0, 1]]),
+    channel.call('append', draft, [[0, 0]]),
+    channel.call('append', draft, [tooLong]),
     channel.call('put', bucket, 'b', [unknown, undefined], optionsFor(LARGE)),
-    ...places.flatMap((place) => [channel.call('read', range, place), channel.call('append', draft, place)]),
+    ...places.flatMap((place) => [channel.call('read', range, place), channel.call('append', draft, [place])]),
     ...ranges.flatMap(([start, end]) => [
       channel.call('beginRange', reader, unknown, start, end),
       channel.call('share', draft, reader, start, end),
