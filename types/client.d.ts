@@ -1127,6 +1127,14 @@ export interface Operations {
       }>;
     };
   };
+  /** Return a text that changes whenever the status is likely to have changed, without probing the disks. */
+  'status-stamp': {
+    request: Record<string, never>;
+    answer: {
+      /** It is null if that is unknown. */
+      stamp: string | null;
+    };
+  };
   /** Send a test message to one alert receiver, or to all. */
   'alert-test': {
     request: {

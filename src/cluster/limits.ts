@@ -22,7 +22,7 @@ export const ETCD_WATCH_CHECK_MS = 500;
 /** The connection is steady once nothing has failed for this long. Every regular read has been repeated by then. */
 export const ETCD_STEADY_MS = 10_000;
 /** While the connection is steady, a regular read is only a precaution, and is made this often. */
-export const STEADY_READ_MS = 30_000;
+export const STEADY_READ_MS = 60_000;
 /** The pause before a watch that has failed begins again. */
 export const WATCH_RETRY_MS = 500;
 /** The stream on which leases are renewed is closed after this time without a renewal. */

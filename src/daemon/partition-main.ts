@@ -38,6 +38,7 @@ import {
   assignmentSchema,
   EXIT_REOPEN,
   HEARTBEAT_MS,
+  STANDBY_HEARTBEAT_MS,
   WITH_SDK,
   type Assignment,
   type PartitionMessage,
@@ -237,11 +238,14 @@ async function main(): Promise<number> {
   process.title = 'ostraka standby';
   // A terminal sends these to the whole process group, and the node decides how its daemons stop.
   for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
-  repeatEvery(systemClock, HEARTBEAT_MS, () => tellNode({ heartbeat: true }));
+  const beat = (): Promise<void> => tellNode({ heartbeat: true });
+  const stopWaiting = repeatEvery(systemClock, STANDBY_HEARTBEAT_MS, beat);
 
   const clusterKeys = inheritedKeys(process.env);
   const assignment = await awaitAssignment();
   if (assignment === undefined) return 0;
+  stopWaiting();
+  repeatEvery(systemClock, HEARTBEAT_MS, beat);
   const { pool } = assignment;
   process.title = `ostraka lead ${pool}`;
   const plainLog = await stderrLog(pool, poolPaths(ownFolders(), pool).log);

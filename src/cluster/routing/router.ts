@@ -104,7 +104,7 @@ function streamedBody(connection: Connection, incoming: Incoming, streams: () =>
         connection.allow(STALL_MS);
         streams();
       }
-      return incoming.next();
+      return incoming.next(true);
     },
     free: (piece) => incoming.free(piece as Buffer),
     interrupt: () => incoming.interrupt(),

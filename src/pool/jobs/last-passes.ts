@@ -63,13 +63,16 @@ const passesSchema = v.object({
 });
 
 export interface LastPassesOptions {
-  readonly index: Pick<IndexStore, 'get' | 'transact'>;
+  readonly index: Pick<IndexStore, 'get' | 'transact' | 'headPosition'>;
   readonly clock: Pick<Clock, 'now'>;
   readonly diskSet: Pick<DiskSet, 'membership' | 'members' | 'disk'>;
   readonly contents: Pick<DiskContents, 'lasting' | 'resume'>;
 }
 
 export class LastPasses {
+  /** The last time that was noted, and the position of the log after the last call of `save`. */
+  #watched = { at: 0, position: -1 };
+
   private constructor(
     private readonly options: LastPassesOptions,
     /** When an earlier leader found all blobs intact. */
@@ -95,10 +98,13 @@ export class LastPasses {
       const known = member.role === 'data' ? disk?.listedUsage?.known : undefined;
       return known === undefined ? [] : [[member.number, known]];
     });
+    // A note costs a checkpoint on every store. An idle partition does without, unless a count would take long.
+    const isIdle = index.headPosition === this.#watched.position && contents.lasting === undefined;
+    const watchedAt = isIdle ? this.#watched.at : Math.floor(clock.now().seconds / WATCHED_SECONDS) * WATCHED_SECONDS;
     const passes: Record<keyof Infer<typeof passesSchema>, unknown> = {
       members: disks.membership.version,
       intactAt,
-      watchedAt: Math.floor(clock.now().seconds / WATCHED_SECONDS) * WATCHED_SECONDS,
+      watchedAt,
       usage,
       contents: contents.lasting,
     };
@@ -110,5 +116,6 @@ export class LastPasses {
     if ((await index.get(lastPassesKey()))?.equals(value) !== true) {
       await index.transact((tx) => tx.put(lastPassesKey(), value));
     }
+    this.#watched = { at: watchedAt, position: index.headPosition };
   }
 }

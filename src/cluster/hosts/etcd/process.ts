@@ -43,8 +43,10 @@ function etcdArguments(host: Host, members: readonly Member[] | undefined): stri
     'data-dir': etcdFolder(host),
     'auto-compaction-retention': '5m',
     'enable-grpc-gateway': 'false',
-    // This is the most that the default election timeout allows, and halves the work of an idle etcd.
+    // This is the most that the default election timeout allows, and spares an idle etcd a quarter of its work.
     'heartbeat-interval': '200',
+    // A write is durable in etcd's log. This only makes the commits of its database rarer.
+    'backend-batch-interval': '500ms',
     'pre-vote': 'true',
     'listen-client-urls': urlOf(local, 'etcd'),
     'advertise-client-urls': urlOf(host, 'etcd'),

@@ -12,6 +12,8 @@ export type Assignment = v.InferOutput<typeof assignmentSchema>;
 
 /** The daemon reports this often that its event loop runs. */
 export const HEARTBEAT_MS = 500;
+/** Replaces that until the process has a partition. */
+export const STANDBY_HEARTBEAT_MS = 5000;
 
 /** With this argument, a waiting daemon also loads the AWS SDK. */
 export const WITH_SDK = 'with-sdk';

@@ -72,14 +72,15 @@ export class Incoming implements Source {
     return !this.unfinished || (!this.awaitsContinue && !this.#timedOut && this.length <= DISCARD_BYTES_MAX);
   }
 
-  async next(): Promise<Buffer | undefined> {
+  /** @param joins whether larger pieces are worth a copy. TLS delivers small ones. */
+  async next(joins = this.connection.client.secure): Promise<Buffer | undefined> {
     if (!this.#ended) this.#sendContinue();
     if (!this.#listening && !this.connection.streaming) this.connection.charge(COLLECTED_BODY_OVERHEAD_BYTES);
     for (;;) {
       if (this.connection.closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
       if (this.#interrupted) throw new S3Error('IncompleteBody');
       // Joining takes memory, which a stranger must not get.
-      const data = this.connection.verified ? this.#queue.shift() : this.#queue.shiftChunk();
+      const data = joins && this.connection.verified ? this.#queue.shift() : this.#queue.shiftChunk();
       if (data !== undefined) {
         // A body that precedes its signature has a fixed deadline, since a client without a key can send it.
         if (this.connection.streaming) this.connection.progress(data.length);
