@@ -1,7 +1,7 @@
 /** Spares etcd the regular reads that can find nothing new, because a steady connection has reported no change. */
 import type { Clock } from '../../base/async/clock.js';
-import { crashOnBug } from '../../base/errors.js';
-import { STEADY_READ_MS, WATCH_RETRY_MS } from '../limits.js';
+import { crashOnBug, isErrno } from '../../base/errors.js';
+import { ETCD_RETRY_PAUSE_MS, STEADY_READ_MS, WATCH_RETRY_MS } from '../limits.js';
 import type { KeyValueStore } from './key-value.js';
 
 export class RegularRead {
@@ -51,7 +51,8 @@ export async function watchKeys({ kv, clock, start, end, signal }: WatchedKeys, 
       }
     } catch (thrown) {
       crashOnBug(thrown);
-      await clock.sleep(WATCH_RETRY_MS);
+      // A quiet watch that moves to another member often finds its history compacted.
+      await clock.sleep(isErrno(thrown, 'ESTALE') ? ETCD_RETRY_PAUSE_MS : WATCH_RETRY_MS);
     }
   }
 }

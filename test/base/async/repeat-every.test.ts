@@ -1,5 +1,6 @@
 /** Repeating timers never overlap their rounds, and end when cancelled. */
 import t from 'tap';
+import { alignedPause } from '../../../src/base/async/clock.js';
 import { repeatEvery } from '../../../src/base/async/repeat-every.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 
@@ -14,4 +15,17 @@ t.test('a pause begins when the round has ended, and none follows a cancel durin
   cancel();
   await clock.advance(2000);
   t.same(starts, [100, 450, 800]);
+});
+
+t.test('timers come to fire together, and no pause loses more than a tenth', async (t) => {
+  for (const startMs of [1, 420, 997]) {
+    let nowMs = startMs;
+    for (let round = 0; round < 11; round++) {
+      const pauseMs = alignedPause(nowMs, 1000);
+      t.ok(pauseMs >= 900);
+      nowMs += pauseMs;
+    }
+    t.equal(nowMs % 1000, 0);
+  }
+  t.equal(alignedPause(420, 400), 400);
 });

@@ -1,15 +1,20 @@
 /** Tests the connections between nodes: who may connect, and when a stream ends. */
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { connect, createServer, type AddressInfo, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { connect as connectTls, createServer as createTlsServer, type TLSSocket } from 'node:tls';
 import t, { type Test } from 'tap';
+import { Heartbeats } from '../../../src/cluster/peers/heartbeats.js';
 import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
 import { Peers } from '../../../src/cluster/peers/peers.js';
 import { MessageStream } from '../../../src/base/async/message-stream.js';
+import { ManualClock } from '../../data/disk/manual-clock.js';
 import { JumpingClock, ManualView, SECRET, selfSigned } from '../../support/cluster/routing-rig.js';
+import { sleep, until } from '../../support/pool.js';
 
 const host = '127.0.0.1';
 
@@ -30,6 +35,7 @@ async function echoNode(t: Test): Promise<{ port: number; served: () => number; 
     port: 0,
     secret: SECRET,
     socketOf,
+    heartbeatMs: 10,
     clock: new JumpingClock(),
     log: (_, line) => logs.push(line),
   });
@@ -120,4 +126,34 @@ t.test('a connection waits for a leader, for a bounded time', async (t) => {
   t.teardown(() => clearInterval(jumping));
   await t.rejects(peers.connect(0, 'echo'), { code: 'ENOTCONN', message: 'partition 0 has no leader' });
   await t.rejects(peers.connect(0, 'echo', AbortSignal.abort()), { code: 'ECANCELED' });
+});
+
+t.test('a node answers a probe before its time limit for handshakes', async (t) => {
+  const options = { host, port: 0, secret: SECRET, socketOf: () => undefined, log: () => undefined };
+  const listener = await listenForPeers({ ...options, clock: new ManualClock() });
+  t.teardown(() => listener.close());
+  await t.resolves(once(connect(listener.port, host).resume().end(), 'end'));
+});
+
+t.test('each heartbeat ends the silence of a node', async (t) => {
+  const { port } = await echoNode(t);
+  const { peers } = peersOf(t, port);
+  const clock = new ManualClock();
+  const heartbeats = new Heartbeats({ toNode: peers.toNode.bind(peers), clock }, 6000);
+  t.teardown(() => heartbeats.close());
+  const silenceMs = () => heartbeats.silenceMs({ name: 'a', host, port });
+  t.equal(silenceMs(), undefined, 'nothing is known yet');
+  for (let round = 0; round < 2; round++) {
+    await clock.advance(1000);
+    await until('the node is heard', async () => silenceMs() === 0);
+  }
+});
+
+t.test('a long stream is relayed whole to a reader that begins late', async (t) => {
+  const { peers } = peersOf(t, (await echoNode(t)).port);
+  const socket = await peers.connect(0, 'echo');
+  const content = randomBytes(30_000_000);
+  socket.end(content);
+  await sleep(200);
+  t.ok(content.equals(await buffer(socket)));
 });

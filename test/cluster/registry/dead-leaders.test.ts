@@ -51,13 +51,16 @@ t.test('both signs are needed', { skip: lacksEtcd() }, async (t) => {
         await each.announce({ pid: 1, version: '', endpoint: null, upToDate: [0] });
       }
       await leader.campaign(0);
-      await endDeadLeaders({
+      const options = {
         kv,
         view: { registry: await readRegistry(kv) },
         self: 'follower',
         clock: port === 'hangs' ? fastClock : systemClock,
         log: () => undefined,
-      });
+      };
+      await endDeadLeaders({ ...options, silenceMs: () => 0 });
+      t.ok((await readRegistry(kv)).leaders.has(0), 'a node whose heartbeats arrive is left alone');
+      await endDeadLeaders(options);
       t.equal((await readRegistry(kv)).leaders.has(0), !isOverdue || port === 'answers', name);
       await listener.close();
       await Promise.all([leader.close(), follower.close()]);

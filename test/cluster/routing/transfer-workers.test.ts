@@ -1,9 +1,10 @@
 /** A node starts its transfer workers when it needs them, and replaces one that dies or hangs. */
+import { once } from 'node:events';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { TRANSFER_PAUSE_MS } from '../../../src/cluster/routing/limits.js';
+import { TRANSFER_PAUSE_MS, TRANSFER_WORKER_IDLE_MS } from '../../../src/cluster/routing/limits.js';
 import { TransferWorkers } from '../../../src/cluster/routing/transfer-workers.js';
 import { channelOver, type TransferCalls } from '../../../src/frontend/s3/direct/protocol.js';
 import { SILENCE_CHECK_MS } from '../../../src/frontend/s3/workers/limits.js';
@@ -48,4 +49,13 @@ t.test('transfer workers', async (t) => {
     await clock.advance(TRANSFER_PAUSE_MS);
     t.ok(workers.offers(0));
   }
+
+  const { control, body } = await workers.open(0);
+  body.destroy();
+  await once(control.destroy(), 'close');
+  const monotonicMs = clock.monotonicMs.bind(clock);
+  clock.monotonicMs = () => monotonicMs() + TRANSFER_WORKER_IDLE_MS;
+  await clock.advance(SILENCE_CHECK_MS);
+  await must(children.at(-1), 'a worker ran').exited;
+  t.same([logged, workers.offers(0)], [[], true], 'an idle worker ends, which is no failure');
 });

@@ -3,15 +3,19 @@
  */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
+import { HeadObjectCommand } from '@aws-sdk/client-s3';
 import { systemRandom } from '../../../../src/base/async/clock.js';
 import type { ObjectClient } from '../../../../src/data/disk/object/object-client.js';
 import { tryStore } from '../../../../src/data/disk/object/store-trial.js';
+import { parseStoreAddress } from '../../../../src/data/disk/s3/address.js';
+import { accessOf, LazySdk } from '../../../../src/data/disk/s3/bucket-access.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
 import { CONNECTIONS_MAX, FAILED_ATTEMPTS_MAX } from '../../../../src/data/disk/s3/limits.js';
+import { S3ObjectClient } from '../../../../src/data/disk/s3/s3-client.js';
 import { until } from '../../../support/pool.js';
 import { checkClient } from './client-suite.js';
 import { FaultyProxy, s3Error, type Exchange, type Fault } from './faulty-proxy.js';
-import { TestStore } from './test-store.js';
+import { BUCKET, TestStore } from './test-store.js';
 
 const store = await TestStore.create(t);
 const proxy = await FaultyProxy.start(t, store.endpoint);
@@ -199,6 +203,42 @@ await t.test('the trial of a store names what is unsuitable, and leaves nothing'
   for (const [message, fault] of cases) await t.rejects(trial(fault), { message });
   t.equal((await store.objects('faults/ostraka.parts/')).size, 0);
   proxy.always = ({ forward }) => forward();
+});
+
+await t.test("a host's store verifies a checksum, and computes no MD5", async (t) => {
+  const address = store.address('host', proxy.endpoint);
+  const parsed = { ...parseStoreAddress(address), cluster: 'unknown' };
+  const own = new S3ObjectClient(address, parsed, undefined, () => 100_000, store.credentials);
+  t.teardown(() => own.close());
+  proxy.next(({ forward }) => forward((sent) => Buffer.from(sent).reverse()));
+  await own.create('a', [data]);
+  t.same(proxy.seen, ['PUT', 'PUT']);
+  t.ok(data.equals(await own.read('a')));
+  await t.rejects(own.create('a', [data.subarray(1)]), { code: 'EEXIST' });
+  const { ETag } = await store.withClient((sdk) => sdk.send(new HeadObjectCommand({ Bucket: BUCKET, Key: 'host/a' })));
+  t.match(ETag, /^"[\da-f]{32}-1"$/);
+});
+
+await t.test("requests take the store's time once it has refused ours", async (t) => {
+  const own = await connect();
+  const date = 'Tue, 01 Jan 2019 12:00:00 GMT';
+  proxy.next(
+    () => ({ ...s3Error(403, 'RequestTimeTooSkewed'), headers: { date } }),
+    ({ headers }) => ({ status: 200, body: String(headers['x-amz-date']) }),
+  );
+  t.match(String(await own.read('a')), /^20190101T12/);
+});
+
+await t.test("a bucket's URL follows Amazon's rules", async (t) => {
+  for (const [address, url] of Object.entries({
+    's3://bucket/a?region=eu-west-1': 'https://bucket.s3.eu-west-1.amazonaws.com/',
+    's3://with.dot/a?region=us-east-1': 'https://s3.us-east-1.amazonaws.com/with.dot',
+    's3://bucket/a?region=cn-north-1&style=path': 'https://s3.cn-north-1.amazonaws.com.cn/bucket',
+    's3://bucket/a?endpoint=https://store.invalid:9000&style=virtual': 'https://bucket.store.invalid:9000/',
+  })) {
+    const given = { address, parsed: parseStoreAddress(address), ca: undefined, keys: store.credentials };
+    t.equal((await accessOf(given, new LazySdk(given)).url()).href, url);
+  }
 });
 
 await t.test('connections are bounded, and an abort or a close ends the calls', async (t) => {

@@ -1,6 +1,10 @@
 /** Tests that replicas receive entries late and in full batches, and not in a stream of small updates. */
 import t from 'tap';
-import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../../../../src/metadata/quorum/limits.js';
+import {
+  REPLICA_BATCHES_BEHIND_MAX,
+  REPLICA_DELAY_MS_MAX,
+  REPLICA_INTERVAL_MS,
+} from '../../../../src/metadata/quorum/limits.js';
 import { ReplicaFeeder, type FedVoter } from '../../../../src/metadata/quorum/voters/replica-feeder.js';
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 
@@ -158,4 +162,14 @@ t.test('an absent voter is not fed, and no voter is fed after the end', async (t
   feeder.stop();
   await clock.advance(2 * REPLICA_INTERVAL_MS);
   test.same(feedsOf(voters), [[], [20], [20]]);
+});
+
+t.test('a busy log puts a partial batch off, but not for ever', async (test) => {
+  const { voters, clock, durable } = world(1);
+  const seconds = REPLICA_DELAY_MS_MAX / 1000;
+  for (let second = 1; second <= seconds; second++) {
+    durable(second);
+    await clock.advance(1000);
+  }
+  test.same(feedsOf(voters), [[seconds]]);
 });
