@@ -1127,7 +1127,7 @@ export interface Operations {
       }>;
     };
   };
-  /** Return a text that changes whenever the status is likely to have changed, without probing the disks. */
+  /** Probe the disks, and return a text that changes whenever the status is likely to have changed. */
   'status-stamp': {
     request: Record<string, never>;
     answer: {

@@ -1,6 +1,7 @@
 /** The operations that report traffic, events, metrics and the audit log. */
 import * as v from 'valibot';
 import { systemRandom } from '../../base/async/clock.js';
+import { within } from '../../base/async/waiting.js';
 import { newUuid } from '../../base/data/ids.js';
 import { about, decimal, text, integer } from '../../base/data/schemas.js';
 import { auditSearchFields, auditPageSchema } from '../monitoring/api/audit-page.js';
@@ -27,6 +28,9 @@ function sampleTraffic({ pool: { diskSet, traffic }, mount }: Host): TrafficSamp
     })),
   };
 }
+
+/** A caller that gets no stamp asks for the status, which waits for a slow disk itself. */
+const STAMP_WAIT_MS = 500;
 
 export const monitoringOperations = [
   operation({
@@ -71,13 +75,16 @@ export const monitoringOperations = [
   }),
   operation({
     name: 'status-stamp',
-    summary: 'Return a text that changes whenever the status is likely to have changed, without probing the disks',
+    summary: 'Probe the disks, and return a text that changes whenever the status is likely to have changed',
     route: 'each',
     access: 'console',
     changes: false,
     request: {},
     answer: v.object({ stamp: about('It is null if that is unknown.', v.nullable(v.string())) }),
-    run: ({ events }) => ({ stamp: events.statusStamp }),
+    run: async ({ pool, clock, events }) => {
+      const probing = pool.diskSet.probeNow().then(() => events.statusStamp);
+      return { stamp: (await within(clock, STAMP_WAIT_MS, probing)) ?? null };
+    },
   }),
   operation({
     name: 'alert-test',

@@ -11,7 +11,6 @@ import { send } from '../../admin/monitoring/alerts/send.js';
 import type { NodeAddress } from '../api/cluster-view.js';
 import { OUTAGE_CHECK_MS } from '../limits.js';
 import { Heartbeats } from '../peers/heartbeats.js';
-import { renewalMs } from '../registry/node-session.js';
 import { OutageAlert } from './outage-alert.js';
 import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
@@ -37,7 +36,7 @@ import { awaitEtcd, connectEtcd } from '../etcd/connect.js';
 import { watchBuckets } from '../partitions/bucket-map.js';
 import { listenForPeers } from '../peers/peer-listener.js';
 import { Peers } from '../peers/peers.js';
-import { watchForDeadLeaders } from '../registry/dead-leaders.js';
+import { heartbeatMs, watchForDeadLeaders } from '../registry/dead-leaders.js';
 import { NODE_FEATURES, nodesWithout, rememberFeatures } from '../registry/node-features.js';
 import type { AliveRecord } from '../registry/records.js';
 import { partitionsOf } from '../registry/registry.js';
@@ -202,7 +201,7 @@ export class ClusterNode {
       socketOf,
       log,
       clock: systemClock,
-      heartbeatMs: renewalMs(view.registry.config.leaseSeconds),
+      heartbeatMs: heartbeatMs(view.registry.config.leaseSeconds),
       get secret() {
         return view.secret;
       },

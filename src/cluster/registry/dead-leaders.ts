@@ -14,19 +14,21 @@ import type { KeyValueStore } from '../api/key-value.js';
 import type { NodeRecord } from './records.js';
 import type { Registry } from './registry.js';
 
-/** How often the heartbeats are looked at, and how often the lease of a node without them. */
-const LOOKS_PER_LEASE = 12;
+/** How often a node sends a heartbeat and looks at those of others, and how often it reads a silent node's lease. */
+const HEARTBEATS_PER_LEASE = 12;
 const CHECKS_PER_LEASE = 30;
-/** A node sends a heartbeat as often as it renews its lease, so one is late after this share of the lease. */
-const LATE_SHARE = 1 / 5;
+/** A heartbeat is late after this share of the lease. */
+const LATE_SHARE = 1 / 8;
 /** A node renews its lease six times in its length, so it has missed two renewals when less than this share is left. */
 const OVERDUE_SHARE = 2 / 3;
 /** A node has this share of the lease to answer. At the usual lease, that allows for one lost packet. */
 const ANSWER_SHARE = 1 / 3;
-/** The time since its last heartbeat counts toward that, but this share remains. */
-const ANSWER_SHARE_MIN = 1 / 10;
+/** The time by which its heartbeat is overdue counts toward that, but this share remains. */
+const ANSWER_SHARE_MIN = 1 / 5;
 /** Any other error may have its cause on this machine. */
 const ABSENT: ReadonlySet<string | undefined> = new Set(['ECONNREFUSED', 'EHOSTUNREACH']);
+
+export const heartbeatMs = (leaseSeconds: number): number => (1000 * leaseSeconds) / HEARTBEATS_PER_LEASE;
 
 export interface DeadLeaderOptions {
   readonly kv: Pick<KeyValueStore, 'leaseOf'>;
@@ -79,7 +81,8 @@ async function endIfDead(options: DeadLeaderOptions, name: string): Promise<void
   if (silenceMs !== undefined && silenceMs < LATE_SHARE * leaseMs) return;
 
   const checkMs = leaseMs / CHECKS_PER_LEASE;
-  const answerMs = Math.max(ANSWER_SHARE * leaseMs - (silenceMs ?? 0), ANSWER_SHARE_MIN * leaseMs);
+  const overdueMs = silenceMs === undefined ? 0 : silenceMs - heartbeatMs(leaseSeconds);
+  const answerMs = Math.max(ANSWER_SHARE * leaseMs - overdueMs, ANSWER_SHARE_MIN * leaseMs);
   // etcd rounds the time down.
   const isOverdue = (left: number): boolean => left >= 0 && left + 1 <= leaseSeconds * OVERDUE_SHARE;
   const probe = new Probe(node, clock, answerMs);
@@ -118,6 +121,6 @@ export async function endDeadLeaders(options: DeadLeaderOptions, checking = new 
 
 export function watchForDeadLeaders(options: DeadLeaderOptions): Cancel {
   const checking = new Set<string>();
-  const checkMs = (1000 * options.view.registry.config.leaseSeconds) / LOOKS_PER_LEASE;
+  const checkMs = heartbeatMs(options.view.registry.config.leaseSeconds);
   return repeatEvery(options.clock, checkMs, () => void endDeadLeaders(options, checking));
 }

@@ -13,8 +13,6 @@ import { encodeRecord, type AliveRecord } from './records.js';
 /** Several renewals in a row may fail before the lease ends. */
 const RENEWALS_PER_LEASE = 6;
 
-export const renewalMs = (leaseSeconds: number): number => (1000 * leaseSeconds) / RENEWALS_PER_LEASE;
-
 /** The name under which a command appears as a leader. No node can have it. */
 export const COMMAND_AS_LEADER = '(maintenance)';
 
@@ -34,7 +32,7 @@ export class NodeSession {
     this.#name = name;
     this.#lease = lease;
     this.#extend();
-    this.#stopRenewing = repeatEvery(clock, renewalMs(lease.ttlSeconds), () => this.#renew());
+    this.#stopRenewing = repeatEvery(clock, (lease.ttlSeconds * 1000) / RENEWALS_PER_LEASE, () => this.#renew());
   }
 
   /** @throws OperatingError as `KeyValueStore` */

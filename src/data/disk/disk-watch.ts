@@ -88,7 +88,7 @@ export class DiskWatch implements SetMember {
   /** When the probe under way began. */
   #probingSinceMs: number | undefined;
   #probedMs = -Infinity;
-  #tickedMs = -Infinity;
+  #reserveCheckedMs = -Infinity;
   #used: { readonly operations: number | undefined; readonly atMs: number } = { operations: undefined, atMs: 0 };
   #suspectUntilMs = -Infinity;
   #failures = 0;
@@ -122,9 +122,11 @@ export class DiskWatch implements SetMember {
     const operations = traffic && traffic.read.operations + traffic.write.operations;
     if (operations === undefined || operations !== this.#used.operations) this.#used = { operations, atMs: nowMs };
     const isIdle = nowMs - this.#used.atMs >= DISK_IDLE_MS;
-    if (isIdle && nowMs - this.#tickedMs < IDLE_PROBE_INTERVAL_MS - DISK_PROBE_INTERVAL_MS / 2) return;
-    this.#tickedMs = nowMs;
-    void this.check();
+    const isDue = (lastMs: number): boolean =>
+      !isIdle || nowMs - lastMs >= IDLE_PROBE_INTERVAL_MS - DISK_PROBE_INTERVAL_MS / 2;
+    if (isDue(this.#probedMs)) void this.check();
+    if (!isDue(this.#reserveCheckedMs)) return;
+    this.#reserveCheckedMs = nowMs;
     void this.checkReserve();
   }
 

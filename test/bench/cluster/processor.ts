@@ -13,10 +13,10 @@ import { Machines } from '../../support/cluster/rig/machines.js';
 import { sleep, type Teardown } from '../../support/pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { markdownTable } from '../reports/markdown.js';
-import type { BenchClient } from '../s3/client.js';
 import { peakMemory, processesOf, timeByKind } from '../s3/usage.js';
+import { measureFailover } from './host-failover.js';
 import { awaitServing, LOADS, runLoad } from './processor-loads.js';
-import { HOSTS, kindOf, startMinio, startOstraka } from './three-hosts.js';
+import { HOSTS, kindOf, type Started, startMinio, startOstraka } from './three-hosts.js';
 
 const SUBJECTS = ['ostraka', 'release', 'minio', 'minio-tls'];
 const IDLE = 'idle, ms a second';
@@ -29,8 +29,9 @@ const options = new Command('npm run bench:processor --')
   .option('--rounds <N>', 'how often each load runs, after a first round that does not count', '3')
   .option('--settle <SECONDS>', 'the pause between the last load and the measurement of the idle cluster', '90')
   .option('--idle <SECONDS>', 'the length of that measurement', '60')
+  .option('--failover', 'also measure how long writes pause when a host fails')
   .parse()
-  .opts<{ subjects: string[]; release: string; rounds: string; settle: string; idle: string }>();
+  .opts<{ subjects: string[]; release: string; rounds: string; settle: string; idle: string; failover?: true }>();
 
 /** Milliseconds for each kind of process. */
 type Cost = ReadonlyMap<string, number>;
@@ -45,11 +46,12 @@ interface Result {
 const totalOf = (cost?: Cost): number => [...(cost?.values() ?? [])].reduce((sum, ms) => sum + ms, 0);
 
 function medianOf(costs: Cost[]): Cost {
+  // Of two in the middle, this takes the lower, since the first rounds still include warming up.
   costs.sort((a, b) => totalOf(a) - totalOf(b));
-  return must(costs[Math.floor(costs.length / 2)], 'there is a round');
+  return must(costs[Math.floor((costs.length - 1) / 2)], 'there is a round');
 }
 
-async function start(t: Teardown, machines: Machines, subject: string): Promise<BenchClient[]> {
+async function start(t: Teardown, machines: Machines, subject: string): Promise<Started> {
   if (subject === 'ostraka') return startOstraka(machines);
   if (subject !== 'release') return startMinio(machines, subject === 'minio' ? 'http' : 'https');
   const { skip, program } = await releasedProgram(t, options.release);
@@ -57,7 +59,7 @@ async function start(t: Teardown, machines: Machines, subject: string): Promise<
   return startOstraka(machines, program);
 }
 
-async function measure({ root }: Machines, subject: string, clients: BenchClient[]): Promise<Result> {
+async function measure({ root }: Machines, subject: string, { clients }: Started): Promise<Result> {
   const costOf = async (units: number, act: () => Promise<unknown>): Promise<Cost> => {
     const times = await timeByKind(root, kindOf, act);
     return new Map([...times].map(([kind, ms]) => [kind, ms / units]));
@@ -71,7 +73,6 @@ async function measure({ root }: Machines, subject: string, clients: BenchClient
       if (round > 0) rounds.push(cost);
     }
   }
-  for (const client of clients) client.close();
 
   await sleep(1000 * Number(options.settle));
   const idle = await costOf(Number(options.idle), () => sleep(1000 * Number(options.idle)));
@@ -109,9 +110,18 @@ try {
   const machines = await Machines.create(t, HOSTS.length);
   const results: Result[] = [];
   for (const subject of options.subjects) {
-    const result = await measure(machines, subject, await start(t, machines, subject));
+    const started = await start(t, machines, subject);
+    const result = await measure(machines, subject, started);
     results.push(result);
-    if (!subject.startsWith('minio')) process.stdout.write(`${kindsTable(result)}\n\n`);
+    if (started.command !== undefined) process.stdout.write(`${kindsTable(result)}\n\n`);
+    if (started.command !== undefined && options.failover) {
+      const rows = [...(await measureFailover(machines, started))].map(([signal, seconds]) => [
+        signal,
+        seconds.toFixed(1),
+      ]);
+      process.stdout.write(`${markdownTable([`a host of ${subject} gets`, 'seconds until writes resume'], rows)}\n\n`);
+    }
+    for (const client of started.clients) client.close();
     for (const host of HOSTS) await machines.destroy(host);
   }
   process.stdout.write(`${totalsTable(results)}\n`);

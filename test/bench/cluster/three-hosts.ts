@@ -25,6 +25,13 @@ const KINDS: readonly (readonly [string, RegExp])[] = [
   ['standbys', /^ostraka standby/],
 ];
 
+export interface Started {
+  /** One for each host. */
+  readonly clients: readonly BenchClient[];
+  /** The start of a line that runs Ostraka's command. */
+  readonly command?: string;
+}
+
 export function kindOf(commandLine: string): string {
   return KINDS.find(([, pattern]) => pattern.test(commandLine))?.[0] ?? 'other';
 }
@@ -45,8 +52,8 @@ async function makeCertificate(machines: Machines, folder: string): Promise<stri
   return readFile(certificate, 'utf8');
 }
 
-/** MinIO has one port, so with TLS between the hosts its clients use TLS too. Returns a client for each host. */
-export async function startMinio(machines: Machines, scheme: 'http' | 'https'): Promise<BenchClient[]> {
+/** MinIO has one port, so with TLS between the hosts its clients use TLS too. */
+export async function startMinio(machines: Machines, scheme: 'http' | 'https'): Promise<Started> {
   const keys = { accessKeyId: 'benchmark', secretAccessKey: 'dummy-password' };
   const certificates = join(machines.root, scheme);
   const ca = scheme === 'https' ? await makeCertificate(machines, certificates) : undefined;
@@ -56,11 +63,11 @@ export async function startMinio(machines: Machines, scheme: 'http' | 'https'): 
   for (const host of HOSTS) {
     machines.start(host, `${quiet} ${root} ${s3Program('minio')} server --certs-dir ${certificates} ${disks}`);
   }
-  return clientsOf(machines, keys, ca);
+  return { clients: clientsOf(machines, keys, ca) };
 }
 
-/** Returns a client for each host. @param program the main module of another build */
-export async function startOstraka(machines: Machines, program = ''): Promise<BenchClient[]> {
+/** @param program the main module of another build */
+export async function startOstraka(machines: Machines, program = ''): Promise<Started> {
   const ostraka = `NODE_WORDS=${program} ostraka`;
   const own = (host: string): string => `--advertise ${host} --listen :${PORT} --disk /mnt/{a,b,c}`;
   await machines.run('h1', `${ostraka} cluster create big ${own('h1')} --hosts 3`);
@@ -69,5 +76,6 @@ export async function startOstraka(machines: Machines, program = ''): Promise<Be
     await machines.run(host, `${invite} | ${ostraka} cluster join big --invite-file - ${own(host)}`);
   }
   const key = await machines.json<NewKeyReport>('h1', `${ostraka} key create big bench`);
-  return clientsOf(machines, { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
+  const clients = clientsOf(machines, { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
+  return { clients, command: ostraka };
 }

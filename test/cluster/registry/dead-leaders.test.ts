@@ -6,9 +6,10 @@ import { systemClock, systemRandom, type Clock } from '../../../src/base/async/c
 import { newUuid } from '../../../src/base/data/ids.js';
 import { listenForPeers, type PeerListener } from '../../../src/cluster/peers/peer-listener.js';
 import { createConfig, registerNode } from '../../../src/cluster/registry/changes.js';
-import { endDeadLeaders } from '../../../src/cluster/registry/dead-leaders.js';
+import { endDeadLeaders, heartbeatMs, watchForDeadLeaders } from '../../../src/cluster/registry/dead-leaders.js';
 import { NodeSession } from '../../../src/cluster/registry/node-session.js';
-import { readRegistry } from '../../../src/cluster/registry/registry.js';
+import { readRegistry, type Registry } from '../../../src/cluster/registry/registry.js';
+import { ManualClock } from '../../data/disk/manual-clock.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 
 const LEASE_SECONDS = 300;
@@ -66,4 +67,25 @@ t.test('both signs are needed', { skip: lacksEtcd() }, async (t) => {
       await Promise.all([leader.close(), follower.close()]);
     }
   }
+});
+
+t.test('a node may pause for a third of its lease, even just before a heartbeat', async (t) => {
+  const listener = await hungListener();
+  t.teardown(() => listener.close());
+  const clock = new ManualClock();
+  let isRevoked = false;
+  const lease = { secondsLeft: async () => 3, revoke: async () => void (isRevoked = true) };
+  const registry = {
+    config: { leaseSeconds: 6 },
+    nodes: new Map([['leader', { host: '127.0.0.1', port: listener.port }]]),
+    alive: new Map(['leader', 'follower'].map((name) => [name, { lease: name, upToDate: [0] }])),
+    leaders: new Map([[0, { node: 'leader' }]]),
+  } as unknown as Registry;
+  const silenceMs = (): number => heartbeatMs(6) + clock.monotonicMs();
+  const options = { kv: { leaseOf: () => lease }, view: { registry }, self: 'follower', log: () => undefined };
+  t.teardown(watchForDeadLeaders({ ...options, clock, silenceMs }));
+  await clock.advance(1990);
+  t.notOk(isRevoked);
+  await clock.advance(300);
+  t.ok(isRevoked);
 });
