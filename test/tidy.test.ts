@@ -125,7 +125,11 @@ function banned({ path, text }: Source): string[] {
 
 /** The ways to open a connection, and the files beside src/base/net/ that may use each. */
 const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
-  [/import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/],
+  [
+    /import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/,
+    // It gets its agents from src/base/net/.
+    'data/disk/s3/bucket-http.ts',
+  ],
   [
     /(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/,
     'pool/config/s3-settings.ts',
@@ -145,7 +149,7 @@ const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
   // These libraries get their agents or their trust from src/base/net/.
   [
     /new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/,
-    'data/disk/s3/s3-client.ts',
+    'data/disk/s3/sdk-client.ts',
     'data/disk/s3/credentials.ts',
     BUNDLER,
   ],

@@ -17,6 +17,8 @@ export const ETCD_GRACE_MS = 300;
 export const ETCD_WATCH_PROBE_MS = 1200;
 /** Replaces that in the processes on whose watches no failover depends. */
 export const ETCD_PATIENT_PROBE_MS = 5000;
+/** It probes this often in any case, because a member whose disk hangs still passes renewals on. */
+export const ETCD_PROBE_INTERVAL_MS_MAX = 10_000;
 /** How often the client looks whether such a probe is due. */
 export const ETCD_WATCH_CHECK_MS = 500;
 /** The connection is steady once nothing has failed for this long. Every regular read has been repeated by then. */

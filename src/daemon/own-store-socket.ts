@@ -1,6 +1,6 @@
 /**
- * Serves the store of a cluster's host to that host's own processes, on a Unix socket. No stranger can reach that, so it
- * needs neither TLS nor a worker.
+ * Serves the store of a cluster's host to that host's own processes, on a Unix socket. No stranger can reach that, so
+ * it needs neither TLS nor a worker.
  */
 import { Buffer } from 'node:buffer';
 import { Mutex } from '../base/async/mutex.js';

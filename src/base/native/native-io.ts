@@ -44,8 +44,8 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
    */
   checkCodec(k: number, m: number): string;
   /**
-   * Works like `rebuild`, but copies a shard that is both a source and a target. The arrays must not change until it has
-   * ended. It yields 0, or a negative errno.
+   * Works like `rebuild`, but copies a shard that is both a source and a target. The arrays must not change until it
+   * has ended. It yields 0, or a negative errno.
    */
   fillShards(
     k: number,

@@ -26,10 +26,11 @@ const CHANNEL_OPTIONS = {
   'grpc.max_receive_message_length': -1,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 500,
-  // etcd closes connections that ping more often than every 5 s.
-  'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 10_000,
 };
+
+/** Only a ping reveals the dead connection of a stream. etcd closes one that pings more often than every 5 s. */
+const PING_MS = { stream: 10_000, other: 60_000 } as const;
 
 function metadataOf(token: string | undefined): Metadata {
   const metadata = new Metadata();
@@ -39,9 +40,10 @@ function metadataOf(token: string | undefined): Metadata {
   return metadata;
 }
 
-function createClient(url: string, { tls }: Access): Client {
+function createClient(url: string, { tls }: Access, pingMs: number): Client {
+  const options = { ...CHANNEL_OPTIONS, 'grpc.keepalive_time_ms': pingMs };
   const address = url.replace(/^https?:\/\//, '');
-  if (!url.startsWith('https:')) return new Client(address, ChannelCredentials.createInsecure(), CHANNEL_OPTIONS);
+  if (!url.startsWith('https:')) return new Client(address, ChannelCredentials.createInsecure(), options);
   const { servername, ...check } = identityOf(new URL(url).hostname);
   // gRPC's own variable names a private authority too.
   const security = process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH
@@ -49,7 +51,7 @@ function createClient(url: string, { tls }: Access): Client {
     : ChannelCredentials.createFromSecureContext(trustOf(tls), check);
   // gRPC always sends a server name, and Node refuses an IP address as one.
   return new Client(address, security, {
-    ...CHANNEL_OPTIONS,
+    ...options,
     'grpc.ssl_target_name_override': servername || 'etcd.invalid',
   });
 }
@@ -73,6 +75,8 @@ export class Endpoint {
   readonly #clients = new Map<string, Client>();
   /** Each function ends one call that is in progress. */
   readonly #running = new Set<(reason: string) => void>();
+  /** Those of them that end a watch. */
+  readonly #watches = new Set<(reason: string) => void>();
   #token: Promise<string | undefined> | undefined;
   #idleRenewals: { readonly stream: RenewalStream; readonly cancelExpiry: Cancel } | undefined;
   #closed = false;
@@ -168,6 +172,7 @@ export class Endpoint {
     // The iterator reports errors. Cancelling the stream causes one more after the iterator has ended.
     stream.on('error', () => undefined);
     this.#running.add(end);
+    if (method === 'Watch/Watch') this.#watches.add(end);
     signal.addEventListener('abort', abort);
     try {
       stream.write(request);
@@ -180,6 +185,7 @@ export class Endpoint {
     } finally {
       signal.removeEventListener('abort', abort);
       this.#running.delete(end);
+      this.#watches.delete(end);
       stream.cancel();
     }
   }
@@ -216,6 +222,10 @@ export class Endpoint {
     kept?.cancelExpiry();
     kept?.stream.ending.abort();
     kept?.stream.responses.next().catch(ignoreFailure);
+  }
+
+  endWatches(): void {
+    for (const end of this.#watches) end('another member gets the requests');
   }
 
   forgetToken(): void {
@@ -277,7 +287,11 @@ export class Endpoint {
     const service = method.slice(0, method.indexOf('/'));
     let client = this.#clients.get(service);
     if (client === undefined) {
-      client = createClient(this.url, this.#access);
+      client = createClient(
+        this.url,
+        this.#access,
+        service === 'Watch' || service === 'Lease' ? PING_MS.stream : PING_MS.other,
+      );
       this.#clients.set(service, client);
     }
     return client;

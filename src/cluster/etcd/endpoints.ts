@@ -10,6 +10,7 @@ import type { Log } from '../../base/log.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
 import {
   ETCD_GRACE_MS,
+  ETCD_PROBE_INTERVAL_MS_MAX,
   ETCD_RETRY_PAUSE_MS,
   ETCD_STEADY_MS,
   ETCD_SUSPECT_MS,
@@ -33,6 +34,7 @@ export class Endpoints {
   #stopMonitoring: Cancel | undefined;
   #closed = false;
   #answeredMs = -Infinity;
+  #probedMs = -Infinity;
   #disturbedMs: number;
 
   constructor(
@@ -121,15 +123,22 @@ export class Endpoints {
   monitorWatch(): Cancel {
     this.#watches++;
     if (this.#watches === 1) {
-      this.#stopMonitoring = repeatEvery(this.#clock, ETCD_WATCH_CHECK_MS, () => {
-        const isDue = this.#clock.monotonicMs() - this.#answeredMs >= this.watchProbeMs;
-        return isDue ? this.#checkOnce() : undefined;
-      });
+      this.#stopMonitoring = repeatEvery(this.#clock, ETCD_WATCH_CHECK_MS, () => this.#guardWatches());
     }
     return () => {
       this.#watches--;
       if (this.#watches === 0) this.#stopMonitoring?.();
     };
+  }
+
+  #guardWatches(): Promise<void> | undefined {
+    // Only the current member is probed, so a watch must not stay on another.
+    for (const endpoint of this.all) {
+      if (endpoint !== this.#current) endpoint.endWatches();
+    }
+    const nowMs = this.#clock.monotonicMs();
+    const isDue = nowMs - this.#answeredMs >= this.watchProbeMs || nowMs - this.#probedMs >= ETCD_PROBE_INTERVAL_MS_MAX;
+    return isDue ? this.#checkOnce() : undefined;
   }
 
   #checkOnce(): Promise<void> | undefined {
@@ -162,7 +171,8 @@ export class Endpoints {
     // The others fail their probes during an election, so they are asked repeatedly.
     for (;;) {
       if (await this.#within(ETCD_GRACE_MS, answered)) {
-        this.#answeredMs = this.#clock.monotonicMs();
+        this.#probedMs = this.#clock.monotonicMs();
+        this.#answeredMs = this.#probedMs;
         return;
       }
       this.disturb();

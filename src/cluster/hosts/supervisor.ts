@@ -118,7 +118,7 @@ class Supervisor {
   readonly #store: StoreWatch;
   #reported = { text: '', atMs: 0 };
   #certificateCheckedMs = -Infinity;
-  #etcd: { readonly pid: number | undefined; readonly checkedMs: number } = { pid: undefined, checkedMs: -Infinity };
+  #etcd: { readonly pid?: number | undefined; readonly checkedMs: number } = { checkedMs: -Infinity };
   readonly #hostsRead: RegularRead;
   readonly #renewal: RegularRead;
   /** Every active host was running when the list was last read. */

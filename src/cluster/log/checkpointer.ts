@@ -8,6 +8,7 @@
  * Increments and full runs are taken one at a time. Merges run beside them, so the size of the index does not delay an
  * increment.
  */
+import { setMaxListeners } from 'node:events';
 import { InFlight } from '../../base/async/in-flight.js';
 import type { Cancel } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -110,6 +111,8 @@ export class Checkpointer {
   #cancels: Cancel[] = [];
 
   constructor(options: CheckpointerOptions, appender: Appender, checkpoint: RecordedCheckpoint) {
+    // A merge reads many runs from each store at once.
+    setMaxListeners(0, this.#stopping.signal);
     this.#options = { ...options, signal: this.#stopping.signal };
     this.#appender = appender;
     this.#checkpoint = checkpoint;

@@ -2,6 +2,7 @@
  * Keeps a working replica up to date with a log that another node leads. It retries after every failure until it is
  * stopped.
  */
+import { setMaxListeners } from 'node:events';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
@@ -31,6 +32,8 @@ export class Follower {
 
   constructor(options: FollowerOptions) {
     this.#options = options;
+    // A restore reads many runs from each store at once.
+    setMaxListeners(0, this.#stopping.signal);
     this.#running = this.#run();
   }
 

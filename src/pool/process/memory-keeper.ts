@@ -1,8 +1,8 @@
 /**
  * Keeps the daemon's memory use low. Buffers of the log and of packed files live just long enough to leave V8's young
  * generation. V8 gives little weight to memory outside its heap, and lets 64 MiB or more of them pile up. On a small
- * machine, this file starts an incremental collection earlier. Once the daemon is idle, it also returns
- * the free memory of the V8 and C heaps to the system.
+ * machine, this file starts an incremental collection earlier. Once the daemon is idle, it also returns the free memory
+ * of the V8 and C heaps to the system.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { isDescriptorShortage } from '../../base/async/descriptors.js';

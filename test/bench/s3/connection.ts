@@ -55,7 +55,7 @@ export class Connection {
     const socket = ca === undefined ? connect(options) : connectTls({ ...options, ca }).setNoDelay();
     this.#socket = socket
       .on('timeout', () => this.#socket.destroy(new Error('the request timed out')))
-      .on('error', (error) => this.#exchange?.reject(error))
+      .on('error', (error: Error) => this.#exchange?.reject(error))
       .on('close', () => this.#exchange?.reject(new Error('the connection was closed')));
   }
 

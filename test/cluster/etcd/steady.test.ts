@@ -3,6 +3,9 @@ import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { RegularRead, watchKeys } from '../../../src/cluster/api/regular-read.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
+import type { Endpoint } from '../../../src/cluster/etcd/endpoint.js';
+import { Endpoints } from '../../../src/cluster/etcd/endpoints.js';
+import { etcdFailure } from '../../../src/cluster/etcd/etcd-errors.js';
 import { ETCD_STEADY_MS, STEADY_READ_MS } from '../../../src/cluster/limits.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
@@ -53,4 +56,24 @@ t.test('etcd is restored under a watch', { skip: lacksEtcd() }, async (t) => {
   await until('the restore counts as a change', async () => changes === 2);
   await put('new');
   await until('the watch reports a lower revision', async () => changes === 3);
+});
+
+t.test('a watch follows the requests to another member, which is probed although it answers', async (t) => {
+  const calls: string[] = [];
+  const members = ['a', 'b'].map((url) => ({
+    url,
+    probe: async () => calls.push(`probe ${url}`),
+    endWatches: () => calls.push(`end ${url}`),
+  }));
+  const clock = new ManualClock();
+  const endpoints = new Endpoints(members as unknown as Endpoint[], clock, undefined);
+  t.teardown(endpoints.monitorWatch());
+  for (let second = 0; second < 15; second++) {
+    await endpoints.run(true, async ({ url }) => {
+      if (url === 'a') throw etcdFailure(url, 'no answer in time');
+    });
+    await clock.advance(1000);
+  }
+  t.same(new Set(calls), new Set(['end a', 'probe b']));
+  t.equal(calls.filter((call) => call === 'probe b').length, 2);
 });

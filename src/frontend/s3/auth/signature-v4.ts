@@ -2,7 +2,7 @@
  * Verifies Signature Version 4: in the Authorization header, in a presigned URL, in a form, and on the chunks of a
  * body.
  */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { sha256, sign, signingKey, stringToSign, V4_ALGORITHM } from '../../../base/net/signing.js';
 import { isoTime } from '../../../base/values/moment.js';

@@ -1,6 +1,6 @@
 /**
- * The messages between the daemon and a worker. They have the format of a `MessageStream`, so that the worker of another
- * build can refuse its start. Every request passes here twice, so this class needs no promise for a message.
+ * The messages between the daemon and a worker. They have the format of a `MessageStream`, so that the worker of
+ * another build can refuse its start. Every request passes here twice, so this class avoids promises.
  */
 import { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
