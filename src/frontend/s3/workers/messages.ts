@@ -25,13 +25,20 @@ export class Messages {
     if (this.socket.writable) this.socket.write(Buffer.concat([header, payload]));
   }
 
-  /** Passes each message to `receive`, and resolves when the other side is gone. */
+  /** Passes each message to `receive`, and resolves when the other side is gone. Rejects if `receive` throws. */
   listen(receive: (payload: Buffer) => void): Promise<void> {
     const { socket } = this;
-    return new Promise((resolve) => {
+    return new Promise((resolve, reject) => {
       if (socket.destroyed || socket.readableEnded) resolve();
       socket.on('end', resolve).on('close', () => resolve());
-      socket.on('data', (data: Buffer) => this.#take(data, receive));
+      socket.on('data', (data: Buffer) => {
+        try {
+          this.#take(data, receive);
+        } catch (error) {
+          socket.destroy();
+          reject(error instanceof Error ? error : new Error(String(error)));
+        }
+      });
     });
   }
 
