@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
+import { crashOnBug } from '../../../base/errors.js';
 import { MESSAGE_BYTES_MAX } from './limits.js';
 
 const HEADER = /^\{"call":0,"bytes":(\d+)\}$/;
@@ -35,6 +36,7 @@ export class Messages {
         try {
           this.#take(data, receive);
         } catch (error) {
+          crashOnBug(error);
           socket.destroy();
           reject(error instanceof Error ? error : new Error(String(error)));
         }
