@@ -307,6 +307,7 @@ async function service(call: Call): Promise<void> {
   for (const verb of [
     'audit-search',
     'status',
+    'status-stamp',
     'sync',
     'writers',
     'console-login',
