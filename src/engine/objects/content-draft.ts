@@ -102,15 +102,21 @@ export class ContentDraft implements OwnDraft {
     }
   }
 
-  async append(data: Uint8Array, isLast: boolean): Promise<void> {
+  /** Counts bytes that do not pass through `write`, and returns their offset. */
+  async #extend(bytes: number): Promise<number> {
     assert(
-      this.size + data.length <= this.#expectedBytes && this.#buffer === undefined,
+      this.size + bytes <= this.#expectedBytes && this.#buffer === undefined,
       'a draft gets the announced bytes in one way',
     );
     await this.#awaitStore();
     const offset = this.size;
-    this.size += data.length;
-    if (isLast && data.length < this.#options.storage.smallBytesMax) {
+    this.size += bytes;
+    return offset;
+  }
+
+  async appendLast(data: Uint8Array): Promise<void> {
+    const offset = await this.#extend(data.length);
+    if (data.length < this.#options.storage.smallBytesMax) {
       this.#buffer = Buffer.from(data);
       this.#filled = data.length;
     } else {
@@ -120,14 +126,7 @@ export class ContentDraft implements OwnDraft {
   }
 
   async appendRun(blobs: readonly Uint8Array[]): Promise<void> {
-    const bytes = lengthOf(blobs);
-    assert(
-      this.size + bytes <= this.#expectedBytes && this.#buffer === undefined,
-      'a draft gets the announced bytes in one way',
-    );
-    await this.#awaitStore();
-    const offset = this.size;
-    this.size += bytes;
+    const offset = await this.#extend(lengthOf(blobs));
     this.#storing = this.#attempt(() => this.#storeRun(blobs, offset));
     await this.#awaitStore();
   }

@@ -214,13 +214,12 @@ export interface Draft extends DirectDraft {
 /** A draft in the process that owns the pool. */
 export interface OwnDraft extends Draft {
   /**
-   * Appends at most `blobBytesMax` bytes without copying them, in the place of `write`. They must not change until the
-   * promise settles.
-   * @param isLast true if nothing follows, so that a few bytes need no blob
+   * Appends blobs of at most `blobBytesMax` bytes without copying them, in the place of `write`. They become neighbours
+   * on the disks, and must not change until the promise settles.
    */
-  append(data: Uint8Array, isLast: boolean): Promise<void>;
-  /** Works like `append` for several blobs, which become neighbours on the disks. */
   appendRun(blobs: readonly Uint8Array[]): Promise<void>;
+  /** Works like `appendRun` for the end of the content, which needs no blob if it is short. */
+  appendLast(data: Uint8Array): Promise<void>;
 }
 
 export interface PutOptions {

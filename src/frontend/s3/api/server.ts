@@ -73,13 +73,8 @@ export function urlOf({ host, tls, partition }: ListenAddress, realPort: number)
 export function cannotListen({ host, port, socket, partition }: ListenAddress, cause: unknown): OperatingError {
   const { code, message } = asOperatingError(cause);
   const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
-  return new OperatingError(
-    code,
-    `cannot listen on ${partition?.socket ?? socket ?? hostAndPort(host, port)}: ${reason}`,
-    {
-      cause,
-    },
-  );
+  const address = partition?.socket ?? socket ?? hostAndPort(host, port);
+  return new OperatingError(code, `cannot listen on ${address}: ${reason}`, { cause });
 }
 
 export interface WorkersState {

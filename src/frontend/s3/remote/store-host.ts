@@ -202,7 +202,7 @@ export class StoreHost {
     if (typeof given === 'number') this.#drafts.delete(given);
     try {
       const [rest] = last === undefined ? [] : this.#contentAt(hosted, [last]);
-      if (rest !== undefined) await hosted.draft.append(rest, true);
+      if (rest !== undefined) await hosted.draft.appendLast(rest);
       return await publish(hosted.draft);
     } finally {
       await hosted.draft.close();

@@ -63,7 +63,10 @@ export class MemoryStore {
         this.#call({ kind: 'read', key }, () => {
           const object = this.objects.get(key);
           if (object === undefined) throw this.#error('ENOENT');
-          return Buffer.from(range ? object.subarray(range.offset, range.offset + range.bytes) : object);
+          const content = range ? object.subarray(range.offset, range.offset + range.bytes) : object;
+          const into = range?.into ?? Buffer.alloc(content.length);
+          const copied = content.copy(into);
+          return into.subarray(0, copied);
         }),
       delete: (keys) =>
         this.#call({ kind: 'delete', key: keys[0] ?? '' }, () => {
