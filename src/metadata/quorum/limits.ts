@@ -74,6 +74,11 @@ export const VOTER_HEDGE_MS_MIN = 5;
 export const REPLICA_INTERVAL_MS = 5_000;
 /** A busy log puts that off for at most this long. Each batch takes a rotating disk half a second, in eight flushes. */
 export const REPLICA_DELAY_MS_MAX = 30_000;
+/**
+ * That ends once the log has grown by this much. Streams of large writes stay below it, while a larger batch of
+ * deletions would take tens of MiB more to apply.
+ */
+export const REPLICA_DELAY_BYTES_MAX = 1 * MiB;
 /** The retry interval for a voter that failed while its disk stayed online, for example because the disk is full. */
 export const VOTER_RETRY_MS = 5_000;
 /** How often recovery is attempted if voters fail during it. After that the log opens read-only. */

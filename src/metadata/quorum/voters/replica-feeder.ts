@@ -4,11 +4,16 @@
  * owns it.
  *
  *   idle ──a full batch is durable──▶ each replica that lacks it is fed to the end of a batch ──all are done──▶ idle
- *     └───the log pauses, or much time passes──▶ each replica is fed as far as possible
+ *     └───the log pauses or grows fast, or much time passes──▶ each replica is fed as far as possible
  */
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import type { History } from '../history/history.js';
-import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_DELAY_MS_MAX, REPLICA_INTERVAL_MS } from '../limits.js';
+import {
+  REPLICA_BATCHES_BEHIND_MAX,
+  REPLICA_DELAY_BYTES_MAX,
+  REPLICA_DELAY_MS_MAX,
+  REPLICA_INTERVAL_MS,
+} from '../limits.js';
 import type { VoterLink } from './voter-link.js';
 
 /** The parts of a voter that the feeder uses. */
@@ -16,7 +21,7 @@ export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind'
 
 export interface ReplicaFeederOptions {
   readonly clock: Clock;
-  readonly history: Pick<History, 'lastBatchEnd' | 'batchesBehind'>;
+  readonly history: Pick<History, 'lastBatchEnd' | 'batchesBehind' | 'pushedBytes'>;
   readonly voters: {
     readonly all: readonly FedVoter[];
     /** The position that the replicas of a majority have reached. */
@@ -58,14 +63,16 @@ export class ReplicaFeeder {
   }
 
   #later(): void {
-    const { clock } = this.#options;
+    const { clock, history } = this.#options;
     this.#changedMs = clock.monotonicMs();
     if (this.#cancel !== undefined || this.#stopped) return;
     const latestMs = this.#changedMs + REPLICA_DELAY_MS_MAX;
+    const pushedBytesMax = history.pushedBytes + REPLICA_DELAY_BYTES_MAX;
     const feedIfDue = (): void => {
       const leftMs = Math.min(this.#changedMs + REPLICA_INTERVAL_MS, latestMs) - clock.monotonicMs();
-      this.#cancel = leftMs >= 1 ? clock.after(leftMs, feedIfDue) : undefined;
-      if (this.#cancel === undefined) this.#feedAll(() => Infinity);
+      const waits = leftMs >= 1 && history.pushedBytes < pushedBytesMax;
+      this.#cancel = waits ? clock.after(leftMs, feedIfDue) : undefined;
+      if (!waits) this.#feedAll(() => Infinity);
     };
     feedIfDue();
   }

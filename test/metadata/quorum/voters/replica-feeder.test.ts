@@ -2,6 +2,7 @@
 import t from 'tap';
 import {
   REPLICA_BATCHES_BEHIND_MAX,
+  REPLICA_DELAY_BYTES_MAX,
   REPLICA_DELAY_MS_MAX,
   REPLICA_INTERVAL_MS,
 } from '../../../../src/metadata/quorum/limits.js';
@@ -39,7 +40,10 @@ class FakeVoter implements FedVoter {
 }
 
 /** Each hundred entries are a batch. */
-function world(count: number): {
+function world(
+  count: number,
+  entryBytes = 100,
+): {
   readonly voters: FakeVoter[];
   readonly clock: ManualClock;
   readonly feeder: ReplicaFeeder;
@@ -54,6 +58,9 @@ function world(count: number): {
   const feeder = new ReplicaFeeder({
     clock,
     history: {
+      get pushedBytes() {
+        return head * entryBytes;
+      },
       lastBatchEnd: (position) => Math.floor(Math.min(position, head) / 100) * 100,
       batchesBehind: (position) => Math.floor(head / 100) - Math.floor(position / 100),
     },
@@ -167,6 +174,16 @@ t.test('an absent voter is not fed, and no voter is fed after the end', async (t
 t.test('a busy log puts a partial batch off, but not for ever', async (test) => {
   const { voters, clock, durable } = world(1);
   const seconds = REPLICA_DELAY_MS_MAX / 1000;
+  for (let second = 1; second <= seconds; second++) {
+    durable(second);
+    await clock.advance(1000);
+  }
+  test.same(feedsOf(voters), [[seconds]]);
+});
+
+t.test('a log that grows fast puts nothing off', async (test) => {
+  const { voters, clock, durable } = world(1, REPLICA_DELAY_BYTES_MAX);
+  const seconds = REPLICA_INTERVAL_MS / 1000;
   for (let second = 1; second <= seconds; second++) {
     durable(second);
     await clock.advance(1000);
