@@ -1,6 +1,7 @@
 /** Tests what the reads from stores share: the headers of records, and pooled buffers. */
 import t, { type Test } from 'tap';
 import { must } from '../../../../src/base/assert.js';
+import { Deferred } from '../../../../src/base/async/waiting.js';
 import { FRAME_BYTES } from '../../../../src/base/limits.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 import { Rig } from '../../storage/rig.js';
@@ -40,15 +41,19 @@ t.test('a further read within a record is one request, and is still verified (I6
   await rig.stop();
 });
 
-t.test('reads and writes that overlap keep their own content', async (t) => {
-  const { rig } = await start(t);
-  const writeAndRead = async () => {
-    for (let round = 0; round < 4; round++) {
-      const data = rig.content(BLOB_BYTES - round);
-      const location = await rig.put(data);
-      t.ok((await rig.get(location)).equals(data));
-    }
-  };
-  await Promise.all(Array.from({ length: 6 }, writeAndRead));
+t.test('reads that overlap keep their own content', async (t) => {
+  const { backend, rig } = await start(t);
+  const contents = Array.from({ length: 6 }, () => rig.content(BLOB_BYTES));
+  const blobs = await Promise.all(contents.map(async (data) => ({ data, location: await rig.put(data) })));
+  const slow = new Deferred();
+  backend.store(1).fault = () => slow.promise;
+  const reads: Promise<boolean>[] = [];
+  for (const { data, location } of blobs) {
+    reads.push(rig.get(location).then((read) => read.equals(data)));
+    // The other stores answer before the next read takes its buffers.
+    await new Promise(setImmediate);
+  }
+  slow.resolve();
+  t.notOk((await Promise.all(reads)).includes(false));
   await rig.stop();
 });
