@@ -54,7 +54,7 @@ async function listen(scheme: 'http' | 'https'): Promise<void> {
     pool.name,
     '--listen',
     '0',
-    ...(scheme === 'https' ? ['--cert', cert, '--key', key] : []),
+    ...(scheme === 'https' ? ['--cert', cert, '--key', key] : ['--plain-http']),
   ]);
   await s3.findEndpoint();
 }
