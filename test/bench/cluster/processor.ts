@@ -115,11 +115,11 @@ try {
     results.push(result);
     if (started.command !== undefined) process.stdout.write(`${kindsTable(result)}\n\n`);
     if (started.command !== undefined && options.failover) {
-      const rows = [...(await measureFailover(machines, started))].map(([signal, seconds]) => [
-        signal,
+      const rows = [...(await measureFailover(machines, started))].map(([fault, seconds]) => [
+        fault,
         seconds.toFixed(1),
       ]);
-      process.stdout.write(`${markdownTable([`a host of ${subject} gets`, 'seconds until writes resume'], rows)}\n\n`);
+      process.stdout.write(`${markdownTable([`a host of ${subject} is`, 'seconds until writes resume'], rows)}\n\n`);
     }
     for (const client of started.clients) client.close();
     for (const host of HOSTS) await machines.destroy(host);
