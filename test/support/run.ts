@@ -3,6 +3,8 @@
  * serving or probing the file system that the program waits for.
  */
 import { spawn } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describeThreads } from './threads.js';
 
 export interface RunResult {
   readonly code: number | null;
@@ -22,6 +24,7 @@ export interface RunOptions {
 
 /** The limit on a program's output. It is enough for the names and metadata of a large tree. */
 const OUTPUT_LENGTH_MAX = 256 * 1024 * 1024;
+const DESCRIPTION_LIMIT_MS = 5000;
 
 /**
  * Runs a program until it exits.
@@ -55,14 +58,21 @@ export function run(command: string, args: readonly string[], options: RunOption
       stderr += text;
       bound();
     });
-    const timer = setTimeout(() => {
+    let threads: readonly string[] = [];
+    const rejectAsLate = (): void => {
+      const lines = [`${command} ${args.join(' ')}: no end within ${limitMs} ms`, stdout, stderr, ...threads];
+      reject(new Error(lines.join('\n')));
+    };
+    const giveUp = async (): Promise<void> => {
       late = true;
+      // The test's own thread pool may be stuck in the same mount as the program.
+      const undescribed = sleep(DESCRIPTION_LIMIT_MS, [], { ref: false });
+      threads = await Promise.race([describeThreads(String(child.pid)), undescribed]);
       child.kill('SIGKILL');
       // A program stuck in a dead mount does not die: do not wait for its pipes.
-      setTimeout(() => {
-        reject(new Error(`${command} ${args.join(' ')}: no end within ${limitMs} ms\n${stdout}\n${stderr}`));
-      }, 1000).unref();
-    }, limitMs);
+      setTimeout(rejectAsLate, 1000).unref();
+    };
+    const timer = setTimeout(() => void giveUp(), limitMs);
     child.on('error', (error) => {
       clearTimeout(timer);
       reject(error);
@@ -70,7 +80,7 @@ export function run(command: string, args: readonly string[], options: RunOption
     child.on('close', (code, signal) => {
       clearTimeout(timer);
       if (late) {
-        reject(new Error(`${command} ${args.join(' ')}: no end within ${limitMs} ms\n${stdout}\n${stderr}`));
+        rejectAsLate();
       } else if (code !== 0 && options.mayFail !== true) {
         reject(
           new Error(
