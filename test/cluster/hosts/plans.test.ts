@@ -58,6 +58,9 @@ t.test('a machine joins with the same release of etcd, or the next', async (t) =
   t.match(obstacle('3.5.16', '3.4.23'), /older release/);
   t.match(obstacle('3.4.23 3.5.30', '3.6.4'), /first run 3\.5$/);
   t.match(obstacle('3.5.30 3.5.16', '3.6.4'), /first run 3\.5\.26/);
+  t.match(obstacle('3.6.14 3.6.10', '3.7.1'), /first run 3\.6\.11 or a later 3\.6$/);
+  t.equal(obstacle('3.6.11', '3.7.1'), undefined);
+  t.equal(obstacle('3.6.4', '3.6.5'), undefined);
 });
 
 t.test('the last host of a zone that the code needs does not retire', async (t) => {

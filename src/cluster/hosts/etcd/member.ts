@@ -14,7 +14,7 @@ import type { Log } from '../../../base/log.js';
 import type { EtcdAdmin, Member } from '../../etcd/etcd-admin.js';
 import { activeHosts, type HostList, type HostRecord, type Hosts } from '../../registry/hosts.js';
 import type { Connection, Waiting } from '../machine/connection.js';
-import { etcdFolder, type Host, type Place, updateFile, urlOf } from '../machine/host.js';
+import { etcdFolder, type Host, logOf, type Place, updateFile, urlOf } from '../machine/host.js';
 import { HOSTS_MIN, UNUSED_BYTES_MIN } from '../machine/limits.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './process.js';
 import { checkMayJoin } from './releases.js';
@@ -170,5 +170,5 @@ export async function checkMember({ host, etcd }: Connection): Promise<void> {
   const own = memberOf(await etcd.knownMembers(), host);
   if (own === undefined || own.isLearner) return;
   const answers = await etcd.isHealthy(own);
-  if (!answers) refuse('ENOTCONN', 'it does not answer');
+  if (!answers) refuse('ENOTCONN', `it does not answer, and its log is ${logOf(host, 'etcd')}`);
 }

@@ -24,7 +24,14 @@ async function rotateIfLarge(path: string): Promise<void> {
   await truncate(path);
 }
 
-function etcdArguments(host: Host, members: readonly Member[] | undefined): string[] {
+/**
+ * A member replays its log from its last snapshot, and 3.7 crashes on the v2 requests that 3.5 and earlier write there
+ * at each start. So 3.6 must take a snapshot before 3.7 follows, and at its default of 10,000 entries an idle cluster
+ * would need days for that.
+ */
+const OPTIONS_OF_3_6 = { 'snapshot-count': '100' };
+
+function etcdArguments(host: Host, release: Release, members: readonly Member[] | undefined): string[] {
   const { files, name } = host;
   const local = { host: host.bind, port: host.port };
   const own = urlOf(host, 'etcdPeers');
@@ -59,6 +66,7 @@ function etcdArguments(host: Host, members: readonly Member[] | undefined): stri
     'peer-crl-file': files.revoked,
     ...tls,
     ...peerTls,
+    ...(release.minor === 6 ? OPTIONS_OF_3_6 : {}),
   };
   return Object.entries(options).map(([option, value]) => `--${option}=${value}`);
 }
@@ -95,8 +103,8 @@ export async function ensureEtcd(host: Host, log: Log, members?: readonly Member
   await rotateIfLarge(path);
   if ((await findProcess(host, 'etcd')) !== undefined) return;
 
-  const options = etcdArguments(host, members);
   const release = await installedRelease();
+  const options = etcdArguments(host, release, members);
   const variables = etcdVariables(release, proxy);
   await mkdir(etcdFolder(host), { recursive: true, mode: 0o700 });
   await noteRelease(host, release);

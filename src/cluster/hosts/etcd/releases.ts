@@ -14,11 +14,14 @@ export interface Release {
 }
 
 const MINOR_MIN = 4;
-/**
- * Earlier patches of 3.5 leave promotions and removals of members out of the database from which 3.6 reads the members
- * (etcd-io/etcd#19557 and its successors).
- */
-const READY_FOR_3_6: Release = { minor: 5, patch: 26 };
+/** The first patches from which etcd supports the upgrade to the next minor release. */
+const FIRST_UPGRADABLE: readonly Release[] = [
+  // Earlier patches leave promotions and removals of members out of the database from which 3.6 reads the members
+  // (etcd-io/etcd#19557 and its successors).
+  { minor: 5, patch: 26 },
+  // See https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/.
+  { minor: 6, patch: 11 },
+];
 
 export const formatRelease = ({ minor, patch }: Release): string => `3.${minor}.${patch}`;
 
@@ -55,9 +58,9 @@ export async function installedRelease(): Promise<Release> {
 
 /** Returns why the installed etcd cannot take over what the release `from` has written. */
 export function upgradeObstacle(from: Release, installed: Release): string | undefined {
-  const lacksFix = from.minor === READY_FOR_3_6.minor && from.patch < READY_FOR_3_6.patch;
-  if (lacksFix && installed.minor > from.minor) {
-    return `every member must first run ${formatRelease(READY_FOR_3_6)} or a later 3.5`;
+  const needed = FIRST_UPGRADABLE.find(({ minor, patch }) => from.minor === minor && from.patch < patch);
+  if (needed !== undefined && installed.minor > from.minor) {
+    return `every member must first run ${formatRelease(needed)} or a later 3.${needed.minor}`;
   }
   return installed.minor > from.minor + 1 ? `every member must first run 3.${from.minor + 1}` : undefined;
 }
