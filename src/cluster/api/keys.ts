@@ -17,6 +17,8 @@ export const SETTINGS_PREFIX = `${REGISTRY_PREFIX}settings/`;
 
 /** `cluster init` tries etcd with this key, and removes it again. */
 export const TRIAL_KEY = 'trial';
+/** This key never has a value. */
+export const UNUSED_KEY = 'unused';
 
 /** These keys exist in a cluster that `cluster create` has made. */
 export const HOSTS_KEY = 'hosts/list';

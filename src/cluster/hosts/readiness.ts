@@ -1,14 +1,19 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
-import { refuse } from '../../base/errors.js';
+import { systemClock } from '../../base/async/clock.js';
+import { asOperatingError, refuse } from '../../base/errors.js';
+import { retry, steady } from '../../base/tasks/backoff.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { partitionsOf, readRegistry, type Registry } from '../registry/registry.js';
 import { holderReports } from '../registry/report.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { rollbackError } from '../registry/rollback.js';
 import type { Connection, Waiting } from './machine/connection.js';
-import { memberOf, nextChange } from './etcd/member.js';
+import { checkMember, checkRelease, memberOf, nextChange } from './etcd/member.js';
+import { hasEtcdData } from './etcd/process.js';
 import { wantedMembers } from './etcd/vote-plan.js';
+import { ETCD_START_MS, POLL_MS } from './machine/limits.js';
 import { partitionStates } from './machine/pools.js';
+import { findProcess } from './machine/processes.js';
 
 interface Wanted {
   /** A rebuild must not wait for etcd, which takes no member while another is down. */
@@ -21,6 +26,30 @@ export function refuseHalted(rollback: Registry['rollback']): void {
   if (rollback === undefined) return;
   const { message, hint } = rollbackError(rollback);
   refuse('EPERM', message, hint);
+}
+
+function whileEtcdStarts(check: () => Promise<void>): Promise<void> {
+  const endMs = systemClock.monotonicMs() + ETCD_START_MS;
+  return retry(systemClock, steady(POLL_MS), check, () => systemClock.monotonicMs() < endMs);
+}
+
+/**
+ * The supervisor cannot report this while etcd has no majority. It gets some time, because its PATH may differ.
+ * @throws OperatingError with the reason why the installed etcd is not started on the member's data
+ */
+export function checkEtcdStarts(connection: Connection): Promise<void> {
+  const { host } = connection;
+  return whileEtcdStarts(async () => {
+    const isRunning = (await findProcess(host, 'etcd')) !== undefined;
+    if (!isRunning && (await hasEtcdData(host))) await checkRelease(connection);
+  });
+}
+
+/** A host serves through the other members if its own has crashed. */
+export async function memberWarnings(connection: Connection): Promise<string[]> {
+  if (!(await hasEtcdData(connection.host))) return [];
+  const failure = await whileEtcdStarts(() => checkMember(connection)).catch(asOperatingError);
+  return failure === undefined ? [] : [`this host's member of etcd is not ready: ${failure.message}`];
 }
 
 /** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */

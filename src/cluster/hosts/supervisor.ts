@@ -36,10 +36,10 @@ import { keyPairOf, serveAdmission } from './machine/admission.js';
 import { ensureCertificate, revokeHosts } from './machine/certificates.js';
 import { Connection } from './machine/connection.js';
 import { releaseDeadMember } from './etcd/dead-member.js';
-import { checkMember, followMembers, otherVoters, reclaimSpace } from './etcd/member.js';
+import { checkMember, checkRelease, followMembers, otherVoters, reclaimSpace } from './etcd/member.js';
 import { type TunnelProxy, startTunnelProxy } from '../../base/net/tunnel-proxy.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './etcd/process.js';
-import { checkMayJoin } from './etcd/releases.js';
+import { prepareUpgrade } from './etcd/upgrade.js';
 import {
   etcdSettings,
   type Host,
@@ -121,6 +121,7 @@ class Supervisor {
   #etcd: { readonly pid?: number | undefined; readonly checkedMs: number } = { checkedMs: -Infinity };
   readonly #hostsRead: RegularRead;
   readonly #renewal: RegularRead;
+  readonly #releaseCheck: Task;
   /** Every active host was running when the list was last read. */
   #areAllRunning = false;
 
@@ -140,13 +141,15 @@ class Supervisor {
         { name: what, what, effect: 'writes', everyMs, retry: steady(ROUND_MS), step },
         { clock: systemClock, log },
       );
+    this.#releaseCheck = task('checking the release of etcd', () => this.#checkRelease(), RELEASE_CHECK_MS);
     this.tasks = [
       task('keeping the certificates', () => this.#keepCertificates()),
       task('running etcd', () => this.#etcdStarts.enqueue(() => this.#runEtcd())),
       task('following the list of hosts', () => this.#hostsRead.ifDue(() => this.#followHosts())),
       task('checking the member of etcd', () => checkMember(connection), MEMBER_CHECK_MS),
       task('replacing a dead member of etcd', () => this.#releaseDeadMember(), MEMBER_CHECK_MS),
-      task('checking the release of etcd', () => this.#checkRelease(), RELEASE_CHECK_MS),
+      this.#releaseCheck,
+      task('preparing the next release of etcd', () => this.#prepareUpgrade(), MEMBER_CHECK_MS),
       task('freeing the shards of removed hosts', () => this.#freeRemoved(), LOSS_CHECK_MS),
       task('checking the key for the next boot', () => this.#checkStoredKey(), KEY_CHECK_MS),
       task('running the store', () => this.#runStore()),
@@ -206,12 +209,14 @@ class Supervisor {
         await stopEtcd(this.host);
         this.proxy = await startTunnelProxy((authority) => this.#placeOfPeer(`https://${authority}`));
       }
-      await ensureEtcd(this.host, this.log, [], this.proxy?.url);
+      await ensureEtcd(this.host, this.log, { members: [], proxy: this.proxy?.url, kv: this.connection.kv });
     } else if (this.host.plan !== undefined && (await knownHosts(this.host)) === undefined) {
       await ensureEtcd(this.host, this.log);
     }
     this.#etcd = { pid: await findProcess(this.host, 'etcd'), checkedMs: systemClock.monotonicMs() };
-    if (this.#etcd.pid !== pid) this.#hostsRead.expire();
+    if (this.#etcd.pid === pid) return;
+    this.#hostsRead.expire();
+    this.#releaseCheck.retry();
   }
 
   async #followHosts(): Promise<void> {
@@ -255,11 +260,16 @@ class Supervisor {
   }
 
   async #checkRelease(): Promise<void> {
-    const failure = await checkMayJoin(this.connection.kv).catch(asOperatingError);
+    const failure = await checkRelease(this.connection).catch(asOperatingError);
     // Another task reports that etcd does not answer.
     if (failure?.code === 'ENOTCONN') return;
     this.#cannotVote = failure !== undefined;
-    if (failure !== undefined) throw failure;
+    // During an upgrade, a host without a member may be ahead of the members.
+    if (failure !== undefined && failure.code !== 'EAGAIN') throw failure;
+  }
+
+  async #prepareUpgrade(): Promise<void> {
+    if (this.#etcd.pid !== undefined) await prepareUpgrade(this.host, this.connection.kv);
   }
 
   async #freeRemoved(): Promise<void> {

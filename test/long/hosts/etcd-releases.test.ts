@@ -7,10 +7,26 @@ import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-re
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { HostCluster } from '../../support/cluster/rig/host-cluster.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
+import { until } from '../../support/pool.js';
 
 const HOSTS = ['h1', 'h2', 'h3'];
 const NEWER = process.env.OSTRAKA_NEWER_ETCDS?.split(':') ?? [];
 const lacksNewer = NEWER.length === 0 && 'OSTRAKA_NEWER_ETCDS is not set';
+
+/** Starts a host with an etcd that it must refuse, and stops it again. */
+async function refusalOf(cluster: HostCluster, host: string, variables: string) {
+  await cluster.run(host, 'cluster stop big');
+  const result = await cluster.machines.run(host, `${variables} ostraka cluster start big`, true);
+  await cluster.run(host, 'cluster stop big');
+  return result;
+}
+
+async function awaitSnapshots(machines: Machines) {
+  const search = `grep -qa '"Value":"3.6.0"' state/big.etcd/*/member/snap/*.snap`;
+  for (const host of HOSTS) {
+    await until(`${host} has a snapshot of 3.6`, () => machines.run(host, search).then(Boolean), 300_000);
+  }
+}
 
 t.test(
   'each release follows the last',
@@ -21,7 +37,19 @@ t.test(
     await cluster.setUp(HOSTS);
     for (const [round, directory] of NEWER.entries()) {
       const { stdout } = await machines.run('h1', `${directory}/etcd --version`);
+      if (stdout.includes('Version: 3.7.')) {
+        await awaitSnapshots(machines);
+        cluster.variables.set('h4', `PATH=${directory}:$PATH`);
+        t.match((await cluster.join('h4', '', true)).stderr, /cannot join members on 3\.6/);
+        cluster.variables.delete('h4');
+      }
+      const next = NEWER[round + 1];
       for (const host of HOSTS) {
+        if (host === 'h2' && next !== undefined) {
+          t.match(await refusalOf(cluster, 'h1', `PATH=${next}:$PATH`), { code: 1, stderr: /must first run/ });
+          await cluster.start('h1');
+          await cluster.healthy();
+        }
         await cluster.run(host, 'cluster stop big');
         cluster.variables.set(host, `PATH=${directory}:$PATH`);
         await cluster.start(host);
@@ -34,6 +62,10 @@ t.test(
         [true, true, true],
         directory,
       );
+    }
+    if (NEWER.length > 1) {
+      t.match(await refusalOf(cluster, 'h1', ''), { code: 1, stderr: /cannot use the data of/ });
+      await cluster.start('h1');
     }
     t.match((await cluster.join('h4', '', true)).stderr, /takes no member of an older release/);
     t.equal((await cluster.healthy()).hosts?.length, 3, 'it was not enlisted');

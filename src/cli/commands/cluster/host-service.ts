@@ -106,11 +106,12 @@ export async function withConnection<T>(
 /** Unlocks a host that has been started, and waits until it serves. */
 export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): Promise<void> {
   return withConnection(context, host, async (connection) => {
+    const { awaitServices, checkEtcdStarts, memberWarnings } = await import('../../../cluster/hosts/readiness.js');
+    await checkEtcdStarts(connection);
     // A cluster that lacks hosts has no registry and no nodes yet.
     const registry = await connection.patiently(() => findRegistry(connection.kv));
     const hasNewKey = (bootKey.keyFile ?? bootKey.credential) !== undefined;
     const isGiven = hasNewKey || context.keyFile !== undefined;
-    const { awaitServices } = await import('../../../cluster/hosts/readiness.js');
     const { isRunning } = await import('../../../cluster/hosts/machine/pools.js');
     const isEncrypted = registry?.config.encrypted ?? (await knownHosts(host))?.encrypted ?? false;
     const isLocked = isEncrypted && !(await isRunning(host, host.cluster));
@@ -122,6 +123,7 @@ export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): 
       context.output.warnings(await passKeys(keyed, encryption, isService));
     }
     await awaitServices(connection, { withNodes: registry !== undefined, ignoresEtcd: true });
+    context.output.warnings(await memberWarnings(connection));
   });
 }
 

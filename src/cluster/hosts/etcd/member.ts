@@ -17,7 +17,8 @@ import type { Connection, Waiting } from '../machine/connection.js';
 import { etcdFolder, type Host, logOf, type Place, updateFile, urlOf } from '../machine/host.js';
 import { HOSTS_MIN, UNUSED_BYTES_MIN } from '../machine/limits.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './process.js';
-import { checkMayJoin } from './releases.js';
+import { checkMayJoin, installedRelease } from './releases.js';
+import { checkUpgrade } from './upgrade.js';
 import { evensVotes, nextVoter, spareVoter, wantedMembers } from './vote-plan.js';
 
 export const memberOf = (members: readonly Member[], place: Place): Member | undefined =>
@@ -127,7 +128,7 @@ async function takeStep(connection: Connection, hosts: Hosts, members: readonly 
     log('warn', "the data of this host's member of etcd is gone, so the member is replaced");
     await etcd.remove(own);
   } else {
-    if (!(await hasEtcdData(host))) await ensureEtcd(host, log, members);
+    if (!(await hasEtcdData(host))) await ensureEtcd(host, log, { members });
     if (own.isLearner && hasStarted) await etcd.promote(own);
   }
 }
@@ -171,4 +172,10 @@ export async function checkMember({ host, etcd }: Connection): Promise<void> {
   if (own === undefined || own.isLearner) return;
   const answers = await etcd.isHealthy(own);
   if (!answers) refuse('ENOTCONN', `it does not answer, and its log is ${logOf(host, 'etcd')}`);
+}
+
+/** @throws OperatingError unless the installed etcd can run this host's member, or a new one if the host has none */
+export async function checkRelease({ host, kv }: Connection): Promise<void> {
+  if (await hasEtcdData(host)) await checkUpgrade(host, await installedRelease(), kv);
+  else await checkMayJoin(kv);
 }

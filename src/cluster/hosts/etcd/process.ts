@@ -1,17 +1,18 @@
 /** Starts and stops the process of this host's member of etcd. */
-import { copyFile, mkdir, readFile, stat, truncate } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { copyFile, mkdir, stat, truncate } from 'node:fs/promises';
+import { join } from 'node:path';
 import { systemRandom } from '../../../base/async/clock.js';
 import { newUuid } from '../../../base/data/ids.js';
-import { ignoreFailure, refuse } from '../../../base/errors.js';
-import { ignoreAbsent } from '../../../base/expected-errors.js';
+import { ignoreFailure } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { existsOrThrow } from '../../../base/owned-files.js';
+import type { KeyValueStore } from '../../api/key-value.js';
 import type { Member } from '../../etcd/etcd-admin.js';
-import { etcdFolder, type Host, logOf, updateFile, urlOf } from '../machine/host.js';
-import { ETCD_LOG_BYTES_MAX, ETCD_STOP_MS } from '../machine/limits.js';
+import { etcdFolder, type Host, logOf, urlOf } from '../machine/host.js';
+import { ETCD_LOG_BYTES_MAX, ETCD_SNAPSHOT_ENTRIES, ETCD_STOP_MS } from '../machine/limits.js';
 import { findProcess, pidFile, startProcess, stopProcess } from '../machine/processes.js';
-import { findEtcd, formatRelease, installedRelease, parseRelease, type Release, upgradeObstacle } from './releases.js';
+import { findEtcd, formatRelease, installedRelease, type Release } from './releases.js';
+import { checkUpgrade, noteRelease } from './upgrade.js';
 
 export const hasEtcdData = (host: Host): Promise<boolean> => existsOrThrow(join(etcdFolder(host), 'member', 'wal'));
 export const stopEtcd = (host: Host): Promise<void> => stopProcess(host, 'etcd', ETCD_STOP_MS);
@@ -23,13 +24,6 @@ async function rotateIfLarge(path: string): Promise<void> {
   await copyFile(path, `${path}.1`);
   await truncate(path);
 }
-
-/**
- * A member replays its log from its last snapshot, and 3.7 crashes on the v2 requests that 3.5 and earlier write there
- * at each start. So 3.6 must take a snapshot before 3.7 follows, and at its default of 10,000 entries an idle cluster
- * would need days for that.
- */
-const OPTIONS_OF_3_6 = { 'snapshot-count': '100' };
 
 function etcdArguments(host: Host, release: Release, members: readonly Member[] | undefined): string[] {
   const { files, name } = host;
@@ -66,24 +60,9 @@ function etcdArguments(host: Host, release: Release, members: readonly Member[] 
     'peer-crl-file': files.revoked,
     ...tls,
     ...peerTls,
-    ...(release.minor === 6 ? OPTIONS_OF_3_6 : {}),
+    ...(release.minor === 6 ? { 'snapshot-count': ETCD_SNAPSHOT_ENTRIES } : {}),
   };
   return Object.entries(options).map(([option, value]) => `--${option}=${value}`);
-}
-
-/**
- * An upgrade that etcd does not support could spoil the member's data, so the release that last used them is noted.
- * @throws OperatingError ENOTSUP
- */
-async function noteRelease(host: Host, installed: Release): Promise<void> {
-  const path = join(dirname(etcdFolder(host)), 'release');
-  const noted = (await hasEtcdData(host)) ? await readFile(path, 'utf8').catch(ignoreAbsent) : undefined;
-  const last = parseRelease(noted ?? '');
-  const obstacle = last && upgradeObstacle(last, installed);
-  if (obstacle !== undefined) {
-    refuse('ENOTSUP', `etcd ${formatRelease(installed)} cannot follow ${noted}: ${obstacle}`);
-  }
-  await updateFile(path, formatRelease(installed));
 }
 
 function etcdVariables({ minor }: Release, proxy: string | undefined): Record<string, string> {
@@ -94,11 +73,17 @@ function etcdVariables({ minor }: Release, proxy: string | undefined): Record<st
   return { [skipsName]: 'true', HTTPS_PROXY: proxy ?? '', NO_PROXY: exceptions, no_proxy: exceptions };
 }
 
-/**
- * Starts etcd unless it runs. It uses `members` only if it has no data, and without them it founds a new etcd.
- * @param proxy the URL of the proxy through which it reaches the other members
- */
-export async function ensureEtcd(host: Host, log: Log, members?: readonly Member[], proxy?: string): Promise<void> {
+interface StartOptions {
+  /** etcd uses them only if it has no data, and without them it founds a new etcd. */
+  readonly members?: readonly Member[];
+  /** The URL of the proxy through which it reaches the other members. */
+  readonly proxy?: string | undefined;
+  /** Tells the releases of the other members before an upgrade. */
+  readonly kv?: KeyValueStore;
+}
+
+/** Starts etcd unless it runs. */
+export async function ensureEtcd(host: Host, log: Log, { members, proxy, kv }: StartOptions = {}): Promise<void> {
   const path = logOf(host, 'etcd');
   await rotateIfLarge(path);
   if ((await findProcess(host, 'etcd')) !== undefined) return;
@@ -107,7 +92,9 @@ export async function ensureEtcd(host: Host, log: Log, members?: readonly Member
   const options = etcdArguments(host, release, members);
   const variables = etcdVariables(release, proxy);
   await mkdir(etcdFolder(host), { recursive: true, mode: 0o700 });
-  await noteRelease(host, release);
+  const hasData = await hasEtcdData(host);
+  if (hasData) await checkUpgrade(host, release, kv);
+  await noteRelease(host, release, hasData);
   log('info', `starting etcd ${formatRelease(release)}, which logs to ${path}`);
   // The process writes its pid file too, so a crash of this one cannot leave it unknown.
   const shell = ['/bin/sh', '-c', 'echo $$ >"$0" && exec "$@"', pidFile(host, 'etcd'), await findEtcd()];

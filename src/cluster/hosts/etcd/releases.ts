@@ -75,11 +75,25 @@ export function joinObstacle(members: readonly Release[], installed: Release): s
   return `this machine has etcd ${formatRelease(installed)}, and the cluster has ${formatRelease(oldest)}: ${cause}`;
 }
 
-/** @throws OperatingError ENOTSUP unless this machine could become a member; ENOTCONN if no member answers */
-export async function checkMayJoin(kv: KeyValueStore): Promise<void> {
+/** Returns the releases of the members that answer. */
+export async function memberReleases(kv: KeyValueStore): Promise<Release[]> {
   const endpoints = await kv.endpoints();
-  const members = endpoints.flatMap(({ version }) => parseRelease(version ?? '') ?? []);
+  return endpoints.flatMap(({ version }) => parseRelease(version ?? '') ?? []);
+}
+
+/**
+ * @throws OperatingError ENOTSUP unless this machine could become a member; EAGAIN if it can when the members have its
+ * release too; ENOTCONN if no member answers
+ */
+export async function checkMayJoin(kv: KeyValueStore): Promise<void> {
+  const members = await memberReleases(kv);
   if (members.length === 0) refuse('ENOTCONN', 'no member of etcd tells its version');
-  const obstacle = joinObstacle(members, await installedRelease());
-  if (obstacle !== undefined) refuse('ENOTSUP', obstacle, 'Install the release of etcd that the other hosts have.');
+  const installed = await installedRelease();
+  const hint = 'Install the release of etcd that the other hosts have.';
+  const obstacle = joinObstacle(members, installed);
+  if (obstacle !== undefined) refuse('ENOTSUP', obstacle, hint);
+  // A leader on 3.6 may send a new member the whole log, with entries of 3.5 on which 3.7 crashes.
+  if (installed.minor === 7 && members.some(({ minor }) => minor < 7)) {
+    refuse('EAGAIN', `this machine has etcd ${formatRelease(installed)}, which cannot join members on 3.6`, hint);
+  }
 }

@@ -1,0 +1,70 @@
+/** Which release of etcd may start on a member's data. `long/hosts/etcd-releases` runs the real ones. */
+import { mkdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { must } from '../../../src/base/assert.js';
+import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
+import { parseRelease } from '../../../src/cluster/hosts/etcd/releases.js';
+import { checkUpgrade, noteRelease, prepareUpgrade } from '../../../src/cluster/hosts/etcd/upgrade.js';
+import { etcdFolder, type Host } from '../../../src/cluster/hosts/machine/host.js';
+import { ETCD_SNAPSHOT_ENTRIES } from '../../../src/cluster/hosts/machine/limits.js';
+
+const release = (text: string) => must(parseRelease(text), 'it is a version');
+const snapshotFolder = (host: Host) => join(etcdFolder(host), 'member', 'snap');
+
+async function hostOn(t: Test, version: string) {
+  const host = { cluster: 'big', id: 'one', folders: { state: t.testdir() } } as unknown as Host;
+  await mkdir(snapshotFolder(host), { recursive: true });
+  await noteRelease(host, release(version), false);
+  return host;
+}
+
+function takeSnapshot(host: Host, index: number, version: string) {
+  const node = { Path: '/0/version', CreatedIndex: 7, Value: version, Children: null };
+  return writeFile(join(snapshotFolder(host), `2-${index}.snap`), JSON.stringify(node));
+}
+
+/** A member without a version does not answer. */
+function membersOn(...versions: (string | null)[]) {
+  const kv = {
+    entries: 0,
+    endpoints: async () => versions.map((version) => ({ version })),
+    transact: async () => void kv.entries++,
+  };
+  return kv as unknown as KeyValueStore & { entries: number };
+}
+
+t.test('an old release that is started by mistake does not lock out the right one', async (t) => {
+  const host = await hostOn(t, '3.7.1');
+  await t.rejects(checkUpgrade(host, release('3.5.30')), /install 3\.7 again/);
+  await t.resolves(checkUpgrade(host, release('3.6.4')));
+  await noteRelease(host, release('3.6.4'), true);
+  await t.resolves(checkUpgrade(host, release('3.7.1')));
+});
+
+t.test('a host gets no more than one release ahead of the members', async (t) => {
+  const host = await hostOn(t, '3.5.30');
+  await t.rejects(checkUpgrade(host, release('3.7.1')), /first run 3\.6$/);
+  await t.rejects(checkUpgrade(host, release('3.6.14'), membersOn(null, '3.5.30', '3.4.23')), /first run 3\.5$/);
+  await t.resolves(checkUpgrade(host, release('3.6.14'), membersOn(null, null, null)));
+  await t.resolves(checkUpgrade(host, release('3.5.30'), membersOn(null, '3.6.14', '3.6.14')));
+});
+
+t.test('3.7 waits for a snapshot that was taken when all members ran 3.6', async (t) => {
+  const host = await hostOn(t, '3.6.14');
+  const entriesWith = async (third: string | null) => {
+    const kv = membersOn('3.6.14', '3.6.14', third);
+    await prepareUpgrade(host, kv);
+    return kv.entries;
+  };
+  await t.rejects(checkUpgrade(host, release('3.7.1')), /cannot read this member's log yet/);
+  await takeSnapshot(host, 1, '3.5.0');
+  await t.rejects(checkUpgrade(host, release('3.7.1')), /cannot read this member's log yet/);
+  t.equal(await entriesWith('3.5.30'), 0);
+  t.equal(await entriesWith(null), 0);
+  t.equal(await entriesWith('3.6.14'), ETCD_SNAPSHOT_ENTRIES + 1);
+
+  await takeSnapshot(host, 2, '3.6.0');
+  await t.resolves(checkUpgrade(host, release('3.7.1')));
+  t.equal(await entriesWith('3.6.14'), 0);
+});
