@@ -21,8 +21,6 @@ export interface Clock {
   now(): Time;
   /** Runs `action` once after `delayMs`. The timer alone does not keep the process alive. */
   after(delayMs: number, action: () => void): Cancel;
-  /** Shortens the pause of a repeating timer a little, so that all such timers come to wake the process together. */
-  aligned?(pauseMs: number): number;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
   /** Lets the event loop run other I/O and timers before the promise resolves. */
@@ -70,10 +68,17 @@ export const systemClock: Clock = {
       clearTimeout(timer);
     };
   },
-  aligned: (pauseMs) => alignedPause(performance.now(), pauseMs),
   sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
   yield: () => new Promise((resolve) => setImmediate(resolve)),
 };
+
+/**
+ * Adjusts the pause of a repeating timer a little, so that all such timers come to wake the process together. Simulated
+ * timers keep their pause, because they must not depend on the machine's time.
+ */
+export function repeatingPause(clock: Pick<Clock, 'after'>, pauseMs: number): number {
+  return clock.after === systemClock.after ? alignedPause(performance.now(), pauseMs) : pauseMs;
+}
 
 /** Returns the machine's clock, with a monotonic time that is the same in all processes. */
 export function commonClock(): Clock {

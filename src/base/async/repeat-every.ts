@@ -1,6 +1,6 @@
 /** A repeating timer, for heartbeats and samples. Work that can fail is a task (../tasks/task.ts). */
 import { when, type Awaitable } from './awaitable.js';
-import type { Cancel, Clock } from './clock.js';
+import { type Cancel, type Clock, repeatingPause } from './clock.js';
 
 /**
  * Runs `round` repeatedly until the returned function is called, which `round` itself may do. Each pause begins when
@@ -8,7 +8,7 @@ import type { Cancel, Clock } from './clock.js';
  * @param pauseMs a function is asked before each pause
  */
 export function repeatEvery(
-  clock: Pick<Clock, 'after' | 'aligned'>,
+  clock: Pick<Clock, 'after'>,
   pauseMs: number | (() => number),
   round: () => Awaitable<void>,
 ): Cancel {
@@ -17,7 +17,7 @@ export function repeatEvery(
   const pause = (): void => {
     if (cancelled) return;
     const wantedMs = typeof pauseMs === 'number' ? pauseMs : pauseMs();
-    cancelPause = clock.after(clock.aligned?.(wantedMs) ?? wantedMs, () => {
+    cancelPause = clock.after(repeatingPause(clock, wantedMs), () => {
       if (!cancelled) void when(round(), pause);
     });
   };

@@ -6,7 +6,7 @@
  *     │                     └──────throws───▶ failing ──backoff, run──▶ running
  *     └─the gate refuses─▶ held                                any state ──stop──▶ stopped ──start──▶ idle
  */
-import type { Cancel, Clock } from '../async/clock.js';
+import { type Cancel, type Clock, repeatingPause } from '../async/clock.js';
 import type { InFlight } from '../async/in-flight.js';
 import { asOperatingError, type OperatingError } from '../errors.js';
 import { TASK_RETRY } from '../limits.js';
@@ -22,7 +22,7 @@ export interface Gate {
 }
 
 export interface TaskContext {
-  readonly clock: Pick<Clock, 'after' | 'aligned' | 'now' | 'monotonicMs'>;
+  readonly clock: Pick<Clock, 'after' | 'now' | 'monotonicMs'>;
   readonly log: Log;
   readonly gate?: Gate | undefined;
 }
@@ -180,7 +180,7 @@ export class Task {
     this.#error = undefined;
     this.#failures = 0;
     if (this.#problem === undefined) this.#succeededAt = this.context.clock.now().seconds;
-    if (everyMs !== undefined) this.#arm(this.context.clock.aligned?.(everyMs) ?? everyMs);
+    if (everyMs !== undefined) this.#arm(repeatingPause(this.context.clock, everyMs));
   }
 
   #arm(delayMs: number): void {

@@ -1,6 +1,6 @@
 /** Repeating timers never overlap their rounds, and end when cancelled. */
 import t from 'tap';
-import { alignedPause } from '../../../src/base/async/clock.js';
+import { alignedPause, commonClock, repeatingPause, systemClock } from '../../../src/base/async/clock.js';
 import { repeatEvery } from '../../../src/base/async/repeat-every.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 
@@ -28,4 +28,12 @@ t.test('timers come to fire together, and no pause loses more than a tenth', asy
     t.equal(nowMs % 1000, 0);
   }
   t.equal(alignedPause(420, 400), 400);
+});
+
+t.test("the machine's time aligns only the machine's timers", async (t) => {
+  t.capture(performance, 'now', () => 997);
+  t.equal(repeatingPause(systemClock, 1000), 1003);
+  t.equal(repeatingPause(commonClock(), 1000), 1003);
+  const simulated = { ...systemClock, after: () => () => undefined };
+  t.equal(repeatingPause(simulated, 1000), 1000);
 });
