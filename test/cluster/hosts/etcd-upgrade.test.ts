@@ -1,5 +1,5 @@
 /** Which release of etcd may start on a member's data. `long/hosts/etcd-releases` runs the real ones. */
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -11,6 +11,7 @@ import { ETCD_SNAPSHOT_ENTRIES } from '../../../src/cluster/hosts/machine/limits
 
 const release = (text: string) => must(parseRelease(text), 'it is a version');
 const snapshotFolder = (host: Host) => join(etcdFolder(host), 'member', 'snap');
+const notePath = (host: Host) => join(etcdFolder(host), '..', 'release');
 
 async function hostOn(t: Test, version: string) {
   const host = { cluster: 'big', id: 'one', folders: { state: t.testdir() } } as unknown as Host;
@@ -42,6 +43,32 @@ t.test('an old release that is started by mistake does not lock out the right on
   await t.resolves(checkUpgrade(host, release('3.7.1')));
 });
 
+t.test('one step back is refused when all members are known to have been upgraded', async (t) => {
+  const host = await hostOn(t, '3.6.14');
+  const stepBack = (...members: (string | null)[]) => checkUpgrade(host, release('3.5.30'), membersOn(...members));
+  await takeSnapshot(host, 1, '3.5.0');
+  await t.resolves(stepBack('3.6.14', '3.6.14', '3.5.30'));
+  await t.resolves(stepBack(null, '3.6.14', '3.6.14'));
+  await t.rejects(stepBack('3.6.14', '3.6.14', '3.6.14'), /install 3\.6 again/);
+  await takeSnapshot(host, 2, '3.6.0');
+  await t.rejects(stepBack(null, null, null), /install 3\.6 again/);
+});
+
+t.test('the snapshots or the other members stand in for a lost note', async (t) => {
+  const host = await hostOn(t, '3.7.1');
+  const others = membersOn(null, '3.7.1', '3.7.1');
+  await writeFile(notePath(host), '\0\0\0');
+  await t.rejects(checkUpgrade(host, release('3.7.1')), /release is missing or damaged/);
+  await t.resolves(checkUpgrade(host, release('3.7.1'), others));
+
+  await rm(notePath(host));
+  await takeSnapshot(host, 1, '3.5.0');
+  await t.rejects(checkUpgrade(host, release('3.7.1'), others), /cannot read this member's log yet/);
+  await takeSnapshot(host, 2, '3.7.0');
+  await t.resolves(checkUpgrade(host, release('3.7.1')));
+  await t.rejects(checkUpgrade(host, release('3.4.23')), /install 3\.7 again/);
+});
+
 t.test('a host gets no more than one release ahead of the members', async (t) => {
   const host = await hostOn(t, '3.5.30');
   await t.rejects(checkUpgrade(host, release('3.7.1')), /first run 3\.6$/);
@@ -50,7 +77,7 @@ t.test('a host gets no more than one release ahead of the members', async (t) =>
   await t.resolves(checkUpgrade(host, release('3.5.30'), membersOn(null, '3.6.14', '3.6.14')));
 });
 
-t.test('3.7 waits for a snapshot that was taken when all members ran 3.6', async (t) => {
+t.test('3.7 waits for two snapshots that were taken when all members ran 3.6', async (t) => {
   const host = await hostOn(t, '3.6.14');
   const entriesWith = async (third: string | null) => {
     const kv = membersOn('3.6.14', '3.6.14', third);
@@ -65,6 +92,10 @@ t.test('3.7 waits for a snapshot that was taken when all members ran 3.6', async
   t.equal(await entriesWith('3.6.14'), ETCD_SNAPSHOT_ENTRIES + 1);
 
   await takeSnapshot(host, 2, '3.6.0');
+  await t.rejects(checkUpgrade(host, release('3.7.1')), /while all members answer/, 'it may be missing from the log');
+  t.equal(await entriesWith('3.6.14'), ETCD_SNAPSHOT_ENTRIES + 1);
+
+  await takeSnapshot(host, 3, '3.6.0');
   await t.resolves(checkUpgrade(host, release('3.7.1')));
   t.equal(await entriesWith('3.6.14'), 0);
 });

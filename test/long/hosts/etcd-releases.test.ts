@@ -22,9 +22,10 @@ async function refusalOf(cluster: HostCluster, host: string, variables: string) 
 }
 
 async function awaitSnapshots(machines: Machines) {
-  const search = `grep -qa '"Value":"3.6.0"' state/big.etcd/*/member/snap/*.snap`;
+  const search = `grep -la '"Value":"3.6.0"' state/big.etcd/*/member/snap/*.snap | wc -l`;
   for (const host of HOSTS) {
-    await until(`${host} has a snapshot of 3.6`, () => machines.run(host, search).then(Boolean), 300_000);
+    const hasTwo = async () => Number((await machines.run(host, search)).stdout) >= 2;
+    await until(`${host} has two snapshots of 3.6`, hasTwo, 300_000);
   }
 }
 
@@ -65,6 +66,7 @@ t.test(
     }
     if (NEWER.length > 1) {
       t.match(await refusalOf(cluster, 'h1', ''), { code: 1, stderr: /cannot use the data of/ });
+      await machines.run('h1', 'rm state/big.etcd/release');
       await cluster.start('h1');
     }
     t.match((await cluster.join('h4', '', true)).stderr, /takes no member of an older release/);

@@ -12,6 +12,9 @@ import { etcdFolder, type Host, updateFile } from '../machine/host.js';
 import { ETCD_SNAPSHOT_ENTRIES } from '../machine/limits.js';
 import { formatRelease, memberReleases, parseRelease, type Release, upgradeObstacle } from './releases.js';
 
+/** This is the default of etcd's --max-snapshots. */
+const SNAPSHOTS_KEPT = 5;
+
 const notePath = (host: Host): string => join(dirname(etcdFolder(host)), 'release');
 
 /** Returns the newest release that has been started on the member's data. */
@@ -27,29 +30,55 @@ export async function noteRelease(host: Host, installed: Release, hasData: boole
   await updateFile(notePath(host), formatRelease(installed));
 }
 
-/**
- * A member replays its log from its last snapshot, and 3.7 crashes on the v2 requests that 3.5 writes there at each
- * start. None follows a snapshot that has 3.6 as the version of the whole cluster.
- */
-async function isReadyFor37(host: Host): Promise<boolean> {
+/** Returns the minor version that the whole cluster had at each of the member's last snapshots. */
+async function snapshotMinors(host: Host): Promise<number[]> {
   const folder = join(etcdFolder(host), 'member', 'snap');
   const names = (await readdir(folder).catch(ignoreAbsent)) ?? [];
-  const snapshots = names.filter((name) => name.endsWith('.snap'));
-  const newest = snapshots.sort().at(-1);
-  if (newest === undefined) return false;
-  const content = await readFile(join(folder, newest), 'latin1');
-  return /"Path":"\/0\/version"[^}]*"Value":"3\.6\./.test(content);
+  const snapshots = names.filter((name) => name.endsWith('.snap')).sort();
+  const minors: number[] = [];
+  for (const name of snapshots.slice(-SNAPSHOTS_KEPT)) {
+    const content = await readFile(join(folder, name), 'latin1').catch(ignoreAbsent);
+    const found = /"Path":"\/0\/version"[^}]*"Value":"3\.(\d+)\./.exec(content ?? '');
+    if (found !== null) minors.push(Number(found[1]));
+  }
+  return minors;
 }
 
-/** Makes a member on 3.6 take the snapshot that 3.7 needs, once no member runs 3.5. */
-export async function prepareUpgrade(host: Host, kv: KeyValueStore): Promise<void> {
-  const last = await notedRelease(host);
-  if (last?.minor !== 6 || (await isReadyFor37(host))) return;
+/**
+ * A member replays its log from its last snapshot, and 3.7 crashes on the v2 requests that 3.5 writes there at each
+ * start. None follows a snapshot of 3.6. Two are needed, because a crash may keep the newest file out of the log.
+ */
+function isReadyFor37(snapshots: readonly number[]): boolean {
+  return snapshots.filter((minor) => minor >= 6).length >= 2;
+}
+
+/** Returns the minor version that every member is known to run, which is 0 unless all answer. */
+async function commonMinor(kv: KeyValueStore): Promise<number> {
   const endpoints = await kv.endpoints();
   const minors = endpoints.map(({ version }) => parseRelease(version ?? '')?.minor ?? 0);
-  if (minors.some((minor) => minor < 6)) return;
+  return Math.min(...minors);
+}
+
+/** Makes a member on 3.6 take one of the snapshots that 3.7 needs, while all members answer and none runs 3.5. */
+export async function prepareUpgrade(host: Host, kv: KeyValueStore): Promise<void> {
+  const last = await notedRelease(host);
+  if (last?.minor !== 6 || isReadyFor37(await snapshotMinors(host))) return;
+  if ((await commonMinor(kv)) < 6) return;
   // etcd has no request for a snapshot, but logs even a deletion that changes nothing.
   for (let entry = 0; entry <= ETCD_SNAPSHOT_ENTRIES; entry++) await kv.transact([], [{ delete: UNUSED_KEY }]);
+}
+
+function refuseOlder(installed: Release, minor: number): never {
+  return refuse(
+    'ENOTSUP',
+    `etcd ${formatRelease(installed)} cannot use the data of 3.${minor}: install 3.${minor} again`,
+  );
+}
+
+/** etcd allows one step back until all members have been upgraded. If one does not answer, etcd itself decides. */
+async function checkStepBack(last: Release, installed: Release, kv: KeyValueStore | undefined): Promise<void> {
+  if (installed.minor < last.minor - 1) refuseOlder(installed, last.minor);
+  if (kv !== undefined && installed.minor < (await commonMinor(kv))) refuseOlder(installed, last.minor);
 }
 
 /**
@@ -58,19 +87,29 @@ export async function prepareUpgrade(host: Host, kv: KeyValueStore): Promise<voi
  */
 export async function checkUpgrade(host: Host, installed: Release, kv?: KeyValueStore): Promise<void> {
   const last = await notedRelease(host);
-  const name = `etcd ${formatRelease(installed)}`;
-  if (last !== undefined && installed.minor <= last.minor) {
-    // etcd itself decides about one step back, which it allows until all members have been upgraded.
-    if (installed.minor >= last.minor - 1) return;
-    refuse('ENOTSUP', `${name} cannot use the data of ${formatRelease(last)}: install 3.${last.minor} again`);
-  }
+  if (installed.minor === last?.minor) return;
+  const snapshots = await snapshotMinors(host);
+  const dataMinor = snapshots.at(-1) ?? 0;
+  if (installed.minor < dataMinor) refuseOlder(installed, Math.max(dataMinor, last?.minor ?? 0));
+  if (last !== undefined && installed.minor < last.minor) return checkStepBack(last, installed, kv);
+  if (installed.minor === dataMinor) return;
 
+  const name = `etcd ${formatRelease(installed)}`;
   const others = kv === undefined ? [] : await memberReleases(kv);
   for (const from of last === undefined ? others : [last, ...others]) {
     const obstacle = upgradeObstacle(from, installed);
     if (obstacle !== undefined) refuse('ENOTSUP', `${name} cannot follow ${formatRelease(from)}: ${obstacle}`);
   }
-  if (installed.minor === 7 && !(await isReadyFor37(host))) {
-    refuse('ENOTSUP', `${name} cannot read this member's log yet: run 3.6 for a minute while no member runs 3.5`);
-  }
+  if (installed.minor !== 7 || isReadyFor37(snapshots)) return;
+
+  const advice = 'run 3.6 for a minute while all members answer and none runs 3.5';
+  const isOlderData = last !== undefined || snapshots.some((minor) => minor < 6);
+  if (isOlderData) refuse('ENOTSUP', `${name} cannot read this member's log yet: ${advice}`);
+  // Ostraka 0.4.0 wrote no note, but its etcd cannot be in a cluster with 3.7.
+  if (others.some(({ minor }) => minor === 7)) return;
+  refuse(
+    'ENOTSUP',
+    `${name} may not be able to read this member's log, because ${notePath(host)} is missing or damaged: ` +
+      `write the version of etcd that this host ran last into that file`,
+  );
 }

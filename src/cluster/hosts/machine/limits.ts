@@ -47,7 +47,7 @@ export const SPACE_CHECK_MS = 15_000;
 export const ETCD_STOP_MS = 3000;
 /** A command waits this long for the host's member of etcd, before it says what is wrong with it. */
 export const ETCD_START_MS = 10_000;
-/** etcd 3.6 takes a snapshot after this many entries, so that a host can cause the one that 3.7 needs. */
+/** etcd 3.6 takes a snapshot after this many entries, so that a host can cause those that 3.7 needs. */
 export const ETCD_SNAPSHOT_ENTRIES = 100;
 /** The log of etcd is begun again at this size, and one older file is kept. */
 export const ETCD_LOG_BYTES_MAX = 16 * MiB;
