@@ -34,13 +34,15 @@ import {
   OBJECT_SMALL_PIECE_BYTES,
 } from './limits.js';
 import { DirectRange, type RangeSource } from '../namespace/read/direct-range.js';
-import { BlobGone, type Fetched } from '../namespace/read/fetcher.js';
+import { BlobGone, type Fetched, type FetchHint } from '../namespace/read/fetcher.js';
 import { LocatedRange } from '../namespace/read/located-range.js';
 
 const PIECE_BYTES = 1 * MiB;
 const ZEROS = Buffer.alloc(PIECE_BYTES);
 /** The extents that are read under the lock at a time. Inline ones may take 128 KiB each. */
 const SCAN_ROWS = 32;
+/** The fetcher uses its cache only for a known extent. */
+const UNCACHED: FetchHint = { extent: undefined, access: 'random' };
 
 export interface OpenObjectOptions extends Pick<
   NamespaceDependencies,
@@ -92,7 +94,7 @@ export class OpenObject implements ObjectReader {
     return value === undefined ? [] : decodeObjectParts(value);
   }
 
-  async *read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined> {
+  async *read(start: number, end: number, isUncached = false): AsyncGenerator<Uint8Array, void, undefined> {
     for (let at = start; at < end;) {
       const extents: Extent[] = [];
       try {
@@ -100,7 +102,7 @@ export class OpenObject implements ObjectReader {
         for (const extent of extents) {
           yield* zeros(extent.offset - at);
           if (extent.kind === 'inline') yield extent.data;
-          else yield* this.#blobPieces(extent, extents, end - start);
+          else yield* this.#blobPieces(extent, extents, end - start, isUncached);
           at = extent.offset + extent.bytes;
         }
         yield* zeros(reached - at);
@@ -182,8 +184,11 @@ export class OpenObject implements ObjectReader {
     extent: Extent & { kind: 'blob' },
     all: readonly Extent[],
     rangeBytes: number,
+    isUncached: boolean,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     const { activity, fetcher, fullPieces } = this.#options;
+    const inBlob = { offset: extent.blobOffset, bytes: extent.bytes };
+    const hint: FetchHint = isUncached ? UNCACHED : { extent: inBlob, access: 'sequential' };
     for (let done = 0; done < extent.bytes;) {
       const bytes = Math.min(
         fullPieces.count < OBJECT_FULL_PIECES_MAX ? PIECE_BYTES : OBJECT_SMALL_PIECE_BYTES,
@@ -193,8 +198,9 @@ export class OpenObject implements ObjectReader {
       let fetched: Fetched | undefined;
       fullPieces.count += full;
       try {
-        const fetching = activity.during(() => this.#fetch(extent, done, bytes));
-        if (full === 1 || done === 0) fetcher.readAhead.advance(all, extent.offset + extent.bytes, rangeBytes);
+        const fetching = activity.during(() => this.#fetch(extent.blob, extent.blobOffset + done, bytes, hint));
+        const readsAhead = !isUncached && (full === 1 || done === 0);
+        if (readsAhead) fetcher.readAhead.advance(all, extent.offset + extent.bytes, rangeBytes);
         fetched = await fetching;
         yield* fetched.pieces;
       } finally {
@@ -205,19 +211,12 @@ export class OpenObject implements ObjectReader {
     }
   }
 
-  async #fetch(
-    { blob, blobOffset, bytes: extentBytes }: Extent & { kind: 'blob' },
-    skip: number,
-    bytes: number,
-  ): Promise<Fetched> {
+  async #fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Promise<Fetched> {
     try {
-      return await this.#options.fetcher.fetch(blob, blobOffset + skip, bytes, {
-        extent: { offset: blobOffset, bytes: extentBytes },
-        access: 'sequential',
-      });
+      return await this.#options.fetcher.fetch(blob, offset, bytes, hint);
     } catch (error) {
       const piece = Buffer.allocUnsafeSlow(bytes);
-      await this.#loadQueued(error, blob, blobOffset + skip, piece);
+      await this.#loadQueued(error, blob, offset, piece);
       return { pieces: [piece], release: () => undefined };
     }
   }

@@ -1,5 +1,4 @@
 /** Hosts whose stores lose data: during a replacement, unnoticed by the partitions, and entirely. */
-import { READ_CACHE_REST_MS } from '../../../src/engine/namespace/limits.js';
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { Buffer } from 'node:buffer';
 import { randomBytes } from 'node:crypto';
@@ -10,7 +9,7 @@ import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-clus
 import { BenchClient } from '../../bench/s3/client.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
-import { sleep, until } from '../../support/pool.js';
+import { until } from '../../support/pool.js';
 
 const own = (host: string): string => `--advertise ${host} --listen :9000 --disk /mnt/a`;
 const joining = (host: string): string =>
@@ -50,8 +49,6 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
       }
       await file.close();
     }
-    // The store would answer from its cache, if it has just read those shards.
-    await sleep(2 * READ_CACHE_REST_MS + 2000);
   };
 
   await t.test('a replacement that meets damage takes the old store back', async (t) => {

@@ -32,6 +32,8 @@ export interface ReadRange {
   readonly bytes: number;
   /** Memory of at least that size, which the result may use. Nothing writes to it once the read has succeeded. */
   readonly into?: Buffer | undefined;
+  /** The store may answer from its memory. The result then does not show that its disks still hold the data (I15). */
+  readonly allowsCache?: boolean;
 }
 
 export interface ListedPage {

@@ -87,10 +87,12 @@ export class RecordReader {
   readonly #held: RecordBuffer[] = [];
   #running = 0;
 
+  /** @param allowsCache see `ReadRange` */
   constructor(
     readonly record: ShardRecord,
     shardBytes: number,
     private readonly memory?: ReadMemory,
+    private readonly allowsCache = false,
   ) {
     this.#shardBytes = shardBytes;
   }
@@ -166,7 +168,8 @@ export class RecordReader {
     const { file, offset } = this.record;
     if (!(file instanceof SegmentFile)) return file.read(offset + within, bytes);
     const buffer = this.memory?.buffers.take(bytes);
-    const content = await file.readObject(offset, within, bytes, buffer?.bytes);
+    const range = { offset: within, bytes, into: buffer?.bytes, allowsCache: this.allowsCache };
+    const content = await file.readObject(offset, range);
     if (buffer !== undefined) this.#held.push(buffer);
     return content;
   }

@@ -9,6 +9,7 @@ import { Semaphore } from '../../../base/async/semaphore.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { SHARD_ALIGN_BYTES } from '../../../base/limits.js';
 import { STORE_READS_MAX, STORE_RECORD_BYTES_MAX } from '../limits.js';
+import type { ReadRange } from './object-client.js';
 import { ObjectFile, type Opening } from './object-file.js';
 import { pieceKey, type Piece, type SegmentObjects } from './segment-objects.js';
 
@@ -43,9 +44,9 @@ export class SegmentFile extends ObjectFile {
     return this.#objects.put(this.path, offset, bytes, () => this.store.countWrite(bytes, written));
   }
 
-  /** Reads from `within` the object at `offset`, in one request. The result is empty if there is no such object. */
-  async readObject(offset: number, within: number, bytes: number, into?: Buffer): Promise<Buffer> {
-    return (await this.store.read(pieceKey(this.path, offset), { offset: within, bytes, into })) ?? Buffer.alloc(0);
+  /** Reads a range of the object at `offset`, in one request. The result is empty if there is no such object. */
+  async readObject(offset: number, range: ReadRange): Promise<Buffer> {
+    return (await this.store.read(pieceKey(this.path, offset), range)) ?? Buffer.alloc(0);
   }
 
   async read(offset: number, bytes: number): Promise<Buffer> {
@@ -53,7 +54,7 @@ export class SegmentFile extends ObjectFile {
     if (bytes === 0) return Buffer.alloc(0);
     // Most reads are for a header, which begins an object and needs no listing.
     if (offset % SHARD_ALIGN_BYTES === 0 && this.#objects.cached(this.path, offset, offset + bytes) === undefined) {
-      const content = await this.readObject(offset, 0, bytes).catch(ignoreLost);
+      const content = await this.readObject(offset, { offset: 0, bytes }).catch(ignoreLost);
       if (content?.length === bytes) return content;
     }
     const { pieces, to } = await this.#objects.list(this.path, offset, offset + bytes);
@@ -64,7 +65,8 @@ export class SegmentFile extends ObjectFile {
     const readPiece = async (piece: Piece): Promise<void> => {
       const from = Math.max(offset, piece.offset);
       const until = Math.min(end, endOf(piece));
-      const content = await this.readObject(piece.offset, from - piece.offset, until - from).catch(ignoreLost);
+      const range = { offset: from - piece.offset, bytes: until - from };
+      const content = await this.readObject(piece.offset, range).catch(ignoreLost);
       if (content === undefined) out.fill(LOST_BYTE, from - offset, until - offset);
       else content.copy(out, from - offset);
     };

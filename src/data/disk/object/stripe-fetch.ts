@@ -52,7 +52,8 @@ export class StripeFetch {
     memory: ReadMemory,
   ) {
     this.#geometry = geometry;
-    this.#readers = records.map((record) => new RecordReader(record, geometry.shardBytes, memory));
+    const allowsCache = true;
+    this.#readers = records.map((record) => new RecordReader(record, geometry.shardBytes, memory, allowsCache));
     this.#wanted = wantedFrames(geometry.shardBytes, offset, out);
   }
 

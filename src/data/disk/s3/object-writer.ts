@@ -9,7 +9,7 @@ import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { md5Of } from '../../../base/crypto/md5.js';
 import { lengthOf } from '../../../base/data/bytes.js';
-import { crc32c, OPAQUE_ETAG_HEADER } from '../../../base/data/store-writes.js';
+import { crc32c, OPAQUE_ETAG_HEADER } from '../../../base/data/store-protocol.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { sha256 } from '../../../base/net/signing.js';
 import type { BucketHttp } from './bucket-http.js';

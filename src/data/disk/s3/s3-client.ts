@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { md5Of } from '../../../base/crypto/md5.js';
 import { lengthOf } from '../../../base/data/bytes.js';
+import { UNCACHED_HEADER } from '../../../base/data/store-protocol.js';
 import { parseStoreSpace, SPACE_HEADER, type StoreSpace } from '../../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
 import { sha256 } from '../../../base/net/signing.js';
@@ -170,7 +171,7 @@ export class S3ObjectClient implements VersionedClient {
       method: 'GET',
       key: this.#prefix + key,
       query: { versionId: version },
-      headers: { range: header },
+      headers: { range: header, [UNCACHED_HEADER]: range?.allowsCache === true ? undefined : 'yes' },
     } as const;
     const get = async (attempt: Attempt): Promise<Buffer> =>
       readContent(await this.#http.send(call, attempt), attempt, this.address, range);

@@ -2,7 +2,7 @@
  * What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. It does not
  * load the AWS SDK.
  */
-import type { ListedObject, ObjectClient } from '../object/object-client.js';
+import type { ListedObject, ObjectClient, ReadRange } from '../object/object-client.js';
 
 export interface WriteOptions {
   /** Is awaited before each piece of the body is sent. */
@@ -64,10 +64,5 @@ export interface VersionedClient extends ObjectClient {
   risks?(): Promise<readonly Risk[]>;
   readonly versions: Versions;
   create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void>;
-  read(
-    key: string,
-    range?: { readonly offset: number; readonly bytes: number },
-    signal?: AbortSignal,
-    version?: string,
-  ): Promise<Buffer>;
+  read(key: string, range?: ReadRange, signal?: AbortSignal, version?: string): Promise<Buffer>;
 }

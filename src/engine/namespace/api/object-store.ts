@@ -189,9 +189,10 @@ export interface ObjectReader extends DirectReader {
   /**
    * Yields the verified bytes from `start` to `end` in pieces of at most 1 MiB. A piece is valid until the caller asks
    * for the next one.
+   * @param isUncached the bytes must come from the disks, even if they are in the read cache
    * @throws ObjectError ObjectChanged, normally before the first piece; later only if the range has very many extents
    */
-  read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined>;
+  read(start: number, end: number, isUncached?: boolean): AsyncGenerator<Uint8Array, void, undefined>;
   /** Reads past the cache, which saves a copy. Only the readers of the pool's own store have this. */
   readDirectly?(start: number, end: number): ObjectRange;
   close(): Promise<void>;

@@ -25,7 +25,7 @@ export type Conditional<Options> = Omit<Options, 'precondition'> & { readonly pr
 
 /**
  * Promises that the caller uses only a reader's `info` and `parts`, or that it may also read, but has no draft share
- * the content.
+ * the content. The answer may then come from a worker's cache.
  */
 export type Purpose = 'describe' | 'read';
 

@@ -4,7 +4,7 @@ import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import type { IHasher } from 'hash-wasm';
 import { must } from '../../../base/assert.js';
-import { crc32c } from '../../../base/data/store-writes.js';
+import { crc32c } from '../../../base/data/store-protocol.js';
 import type { ChecksumAlgorithm } from '../api/exchange.js';
 
 export type Algorithm = ChecksumAlgorithm | 'MD5';

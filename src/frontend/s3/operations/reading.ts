@@ -1,5 +1,6 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import { Buffer } from 'node:buffer';
+import { UNCACHED_HEADER } from '../../../base/data/store-protocol.js';
 import { PRIVATE_FILES_SETTING } from '../../../engine/namespace/api/access-settings.js';
 import {
   ObjectError,
@@ -42,6 +43,15 @@ import { parseRange, type ByteRange } from './ranges.js';
 /** A request with another method opens the source of a copy. */
 const PURPOSES: Readonly<Partial<Record<string, Purpose>>> = { HEAD: 'describe', GET: 'read' };
 
+function pastCache(reader: ObjectReader): ObjectReader {
+  return {
+    info: reader.info,
+    parts: () => reader.parts(),
+    read: (start, end) => reader.read(start, end, true),
+    close: () => reader.close(),
+  };
+}
+
 /**
  * Opens an object for `use`, and starts again if the mount changes the file meanwhile. It closes the reader afterwards,
  * unless the response has a `close` of its own.
@@ -54,8 +64,11 @@ export async function withObject(
   use: (reader: ObjectReader, stored: StoredObject) => Promise<S3Response>,
   keyHeaders?: string,
 ): Promise<S3Response> {
+  const { method, headers } = call.request;
+  const isUncached = method === 'GET' && headers.has(UNCACHED_HEADER);
+  const purpose = isUncached ? undefined : PURPOSES[method];
   for (let attempt = 1; ; attempt++) {
-    const reader = await call.store.open(name.bucket, name.key, name.version, PURPOSES[call.request.method]);
+    const reader = await call.store.open(name.bucket, name.key, name.version, purpose);
     if (reader === undefined) throw await notFound(call, name);
     let response: S3Response | undefined;
     try {
@@ -65,7 +78,9 @@ export async function withObject(
         throw new S3Error('AccessDenied');
       }
       const key = CustomerKey.open(clientKeyOf(call.request, keyHeaders), reader.info.customerKey?.check, call.random);
-      return (response = await use(key === undefined ? reader : decrypting(reader, key), { reader, key }));
+      const source = isUncached ? pastCache(reader) : reader;
+      response = await use(key === undefined ? source : decrypting(source, key), { reader, key });
+      return response;
     } catch (error) {
       if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) {
         throw error;

@@ -1,6 +1,6 @@
 /** PutObject, and the steps that it shares with the other operations that store content. */
 import { newUuid } from '../../../base/data/ids.js';
-import { OPAQUE_ETAG_HEADER } from '../../../base/data/store-writes.js';
+import { OPAQUE_ETAG_HEADER } from '../../../base/data/store-protocol.js';
 import type { Bucket, Draft, Metadata, ObjectSummary, PutOptions } from '../../../engine/namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import type { Condition } from '../api/store.js';

@@ -59,7 +59,7 @@ export class RemoteReader implements ObjectReader {
     return this.handle === undefined ? [] : this.link.channel.call('partsOfObject', this.handle);
   }
 
-  async *read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined> {
+  async *read(start: number, end: number, isUncached = false): AsyncGenerator<Uint8Array, void, undefined> {
     if (start >= end) return;
     if (this.content !== undefined) return yield this.content.subarray(start, end);
     const { link } = this;
@@ -67,7 +67,7 @@ export class RemoteReader implements ObjectReader {
     const range = link.newHandle();
     const supply = link.piecesFor(end - start, this.info.size);
     const pieces: Piece[] = [];
-    link.channel.notify('beginRange', reader, range, start, end, supply.isDirect);
+    link.channel.notify('beginRange', reader, range, start, end, isUncached || supply.isDirect);
     try {
       for (let at = start; at < end || pieces.length > 0;) {
         while (at < end) {

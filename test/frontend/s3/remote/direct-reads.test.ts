@@ -6,6 +6,7 @@ import { OperatingError } from '../../../../src/base/errors.js';
 import { KiB } from '../../../../src/base/limits.js';
 import { DIRECT_PIECES_AHEAD, DIRECT_PIECES_MAX } from '../../../../src/frontend/s3/remote/limits.js';
 import { codeOf, collect, O_WRONLY, pattern, root, until, type Test } from '../../../engine/namespace/fixture.js';
+import { MemoryStorage } from '../../../engine/namespace/memory-storage.js';
 import { BucketRig, contentOfReader } from '../../../engine/objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 
@@ -100,4 +101,26 @@ t.test('readers beyond the budget use the cache, and a dead worker releases all'
   t.ok(rig.pool.namespace.status().pinnedBlobs > 0);
   await link.kill();
   t.equal(rig.pool.namespace.status().pinnedBlobs, 0);
+});
+
+t.test('an uncached read goes to the disks, in the daemon and in a worker', async (t) => {
+  const storage = new MemoryStorage(1024 * KiB);
+  const rig = await BucketRig.open(t, { storage, settings: { readCacheBytesMax: 4096 * KiB } });
+  await rig.put('k', CONTENT);
+  const link = new LinkedStore(rig.store, systemClock);
+  t.teardown(() => link.kill());
+  await link.remote.refresh();
+  for (const store of [rig.store, link.remote]) {
+    const object = must(await store.open(rig.bucket, 'k'), 'it exists');
+    const uncached = { ...object, read: (start: number, end: number) => object.read(start, end, true) };
+    t.ok(CONTENT.subarray(100, 9000).equals(await contentOfReader(uncached, 100, 9000)));
+    t.ok(CONTENT.equals(await contentOfReader(uncached)));
+
+    await contentOfReader(object);
+    storage.failReads = Infinity;
+    t.ok(CONTENT.equals(await contentOfReader(object)), 'the cache hides the failure');
+    await t.rejects(contentOfReader(uncached), { code: 'EIO' });
+    storage.failReads = 0;
+    await object.close();
+  }
 });

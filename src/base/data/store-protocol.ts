@@ -1,4 +1,4 @@
-/** What a pool and the Ostraka server that is its store agree on for writes. */
+/** What a pool and the Ostraka server that is its store agree on for reads and writes. */
 import { nativeIo } from '../native/native-io.js';
 
 /**
@@ -6,6 +6,9 @@ import { nativeIo } from '../native/native-io.js';
  * releases ignore it.
  */
 export const OPAQUE_ETAG_HEADER = 'x-ostraka-opaque-etag';
+
+/** A GetObject with this header reads from the server's disks. Other stores and earlier releases ignore it. */
+export const UNCACHED_HEADER = 'x-ostraka-uncached';
 
 /** Continues a standard CRC-32C, in the way of `zlib.crc32`. */
 export function crc32c(data: Uint8Array, value: number): number {
