@@ -1,6 +1,6 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { partitionsOf, readRegistry, type Registry } from '../registry/registry.js';
@@ -10,7 +10,10 @@ import { rollbackError } from '../registry/rollback.js';
 import type { Connection, Waiting } from './machine/connection.js';
 import { checkMember, checkRelease, memberOf, nextChange } from './etcd/member.js';
 import { hasEtcdData } from './etcd/process.js';
+import { checkMayJoin, installedRelease, memberReleases } from './etcd/releases.js';
+import { lagWarnings, stepBackWarnings } from './etcd/upgrade.js';
 import { wantedMembers } from './etcd/vote-plan.js';
+import type { Host } from './machine/host.js';
 import { ETCD_START_MS, POLL_MS } from './machine/limits.js';
 import { partitionStates } from './machine/pools.js';
 import { findProcess } from './machine/processes.js';
@@ -45,11 +48,28 @@ export function checkEtcdStarts(connection: Connection): Promise<void> {
   });
 }
 
-/** A host serves through the other members if its own has crashed. */
+/** Needs no member of etcd, so that a command can print them before it waits for a majority. */
+export async function releaseWarnings(host: Host): Promise<string[]> {
+  if (!(await hasEtcdData(host))) return [];
+  // The supervisor reports a missing etcd, and may have another PATH.
+  const installed = await installedRelease().catch(ignoreFailure);
+  return installed === undefined ? [] : stepBackWarnings(host, installed);
+}
+
+async function joinWarnings({ kv }: Connection): Promise<string[]> {
+  const failure = await checkMayJoin(kv).catch(asOperatingError);
+  if (failure?.code !== 'ENOTSUP' && failure?.code !== 'EAGAIN') return [];
+  return [`this host cannot become a member of etcd: ${failure.message}`];
+}
+
+/** A host serves through the other members if it has none, or if its own has crashed. */
 export async function memberWarnings(connection: Connection): Promise<string[]> {
-  if (!(await hasEtcdData(connection.host))) return [];
+  const { host, kv } = connection;
+  if (!(await hasEtcdData(host))) return joinWarnings(connection);
   const failure = await whileEtcdStarts(() => checkMember(connection)).catch(asOperatingError);
-  return failure === undefined ? [] : [`this host's member of etcd is not ready: ${failure.message}`];
+  if (failure === undefined) return [];
+  const causes = await lagWarnings(host, await memberReleases(kv));
+  return [`this host's member of etcd is not ready: ${failure.message}`, ...causes];
 }
 
 /** Waits until this host and all others that run obey the list, and etcd has as many voters as it should. */

@@ -36,7 +36,7 @@ import { keyPairOf, serveAdmission } from './machine/admission.js';
 import { ensureCertificate, revokeHosts } from './machine/certificates.js';
 import { Connection } from './machine/connection.js';
 import { releaseDeadMember } from './etcd/dead-member.js';
-import { checkMember, checkRelease, followMembers, otherVoters, reclaimSpace } from './etcd/member.js';
+import { checkMember, checkRelease, followMembers, needsVote, otherVoters, reclaimSpace } from './etcd/member.js';
 import { type TunnelProxy, startTunnelProxy } from '../../base/net/tunnel-proxy.js';
 import { ensureEtcd, hasEtcdData, stopEtcd } from './etcd/process.js';
 import { prepareUpgrade } from './etcd/upgrade.js';
@@ -264,8 +264,10 @@ class Supervisor {
     // Another task reports that etcd does not answer.
     if (failure?.code === 'ENOTCONN') return;
     this.#cannotVote = failure !== undefined;
-    // During an upgrade, a host without a member may be ahead of the members.
-    if (failure !== undefined && failure.code !== 'EAGAIN') throw failure;
+    if (failure === undefined) return;
+    // During an upgrade, a host that needs no member may be ahead of the members.
+    const isHarmless = failure.code === 'EAGAIN' && !(await needsVote(this.connection));
+    if (!isHarmless) throw failure;
   }
 
   async #prepareUpgrade(): Promise<void> {

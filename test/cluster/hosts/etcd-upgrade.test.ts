@@ -5,7 +5,13 @@ import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { parseRelease } from '../../../src/cluster/hosts/etcd/releases.js';
-import { checkUpgrade, noteRelease, prepareUpgrade } from '../../../src/cluster/hosts/etcd/upgrade.js';
+import {
+  checkUpgrade,
+  lagWarnings,
+  noteRelease,
+  prepareUpgrade,
+  stepBackWarnings,
+} from '../../../src/cluster/hosts/etcd/upgrade.js';
 import { etcdFolder, type Host } from '../../../src/cluster/hosts/machine/host.js';
 import { ETCD_SNAPSHOT_ENTRIES } from '../../../src/cluster/hosts/machine/limits.js';
 
@@ -52,6 +58,19 @@ t.test('one step back is refused when all members are known to have been upgrade
   await t.rejects(stepBack('3.6.14', '3.6.14', '3.6.14'), /install 3\.6 again/);
   await takeSnapshot(host, 2, '3.6.0');
   await t.rejects(stepBack(null, null, null), /install 3\.6 again/);
+});
+
+t.test('a step back that only etcd can judge gets a warning', async (t) => {
+  const host = await hostOn(t, '3.7.1');
+  t.match(await stepBackWarnings(host, release('3.6.14')), [/has run 3\.7\.1.*with 3\.6\.14, install 3\.7 again/]);
+  t.same(await stepBackWarnings(host, release('3.7.0')), []);
+});
+
+t.test('a member that the others have left behind is told its next release', async (t) => {
+  const host = await hostOn(t, '3.4.23');
+  t.match(await lagWarnings(host, [release('3.6.14'), release('3.5.30')]), [/members on 3\.6: install 3\.5 next/]);
+  t.same(await lagWarnings(host, [release('3.5.30')]), []);
+  t.same(await lagWarnings(host, []), []);
 });
 
 t.test('the snapshots or the other members stand in for a lost note', async (t) => {

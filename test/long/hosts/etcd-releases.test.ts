@@ -2,7 +2,7 @@
  * Upgrades etcd under a cluster. OSTRAKA_NEWER_ETCDS lists the directories of later releases in order, as PATH does.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { HostCluster } from '../../support/cluster/rig/host-cluster.js';
@@ -29,6 +29,19 @@ async function awaitSnapshots(machines: Machines) {
   }
 }
 
+/** A host has lost its member's data, and starts with a release that cannot join the others yet. */
+async function checkEarlyHost(t: Test, cluster: HostCluster, directory: string) {
+  await cluster.run('h3', 'cluster stop big');
+  await cluster.machines.run('h3', 'rm -r state/big.etcd');
+  const { stderr } = await cluster.machines.run('h3', `PATH=${directory}:$PATH ostraka cluster start big`);
+  t.match(stderr, /cannot become a member of etcd: .*cannot join members on 3\.6/);
+  const status = () => cluster.machines.run('h1', 'ostraka status big', true);
+  await until('status gives the reason', async () => /cannot join members/.test((await status()).stdout), 120_000);
+  await cluster.run('h3', 'cluster stop big');
+  await cluster.start('h3');
+  await cluster.healthy();
+}
+
 t.test(
   'each release follows the last',
   { skip: lacksNewer || lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000, bail: true },
@@ -39,6 +52,7 @@ t.test(
     for (const [round, directory] of NEWER.entries()) {
       const { stdout } = await machines.run('h1', `${directory}/etcd --version`);
       if (stdout.includes('Version: 3.7.')) {
+        await checkEarlyHost(t, cluster, directory);
         await awaitSnapshots(machines);
         cluster.variables.set('h4', `PATH=${directory}:$PATH`);
         t.match((await cluster.join('h4', '', true)).stderr, /cannot join members on 3\.6/);

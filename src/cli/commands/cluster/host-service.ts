@@ -106,8 +106,9 @@ export async function withConnection<T>(
 /** Unlocks a host that has been started, and waits until it serves. */
 export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): Promise<void> {
   return withConnection(context, host, async (connection) => {
-    const { awaitServices, checkEtcdStarts, memberWarnings } = await import('../../../cluster/hosts/readiness.js');
-    await checkEtcdStarts(connection);
+    const readiness = await import('../../../cluster/hosts/readiness.js');
+    await readiness.checkEtcdStarts(connection);
+    context.output.warnings(await readiness.releaseWarnings(host));
     // A cluster that lacks hosts has no registry and no nodes yet.
     const registry = await connection.patiently(() => findRegistry(connection.kv));
     const hasNewKey = (bootKey.keyFile ?? bootKey.credential) !== undefined;
@@ -122,8 +123,8 @@ export function awaitHost(context: Context, host: Host, bootKey: BootKey = {}): 
       const isService = await startHost(context, keyed);
       context.output.warnings(await passKeys(keyed, encryption, isService));
     }
-    await awaitServices(connection, { withNodes: registry !== undefined, ignoresEtcd: true });
-    context.output.warnings(await memberWarnings(connection));
+    await readiness.awaitServices(connection, { withNodes: registry !== undefined, ignoresEtcd: true });
+    context.output.warnings(await readiness.memberWarnings(connection));
   });
 }
 

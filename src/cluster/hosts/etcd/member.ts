@@ -174,6 +174,15 @@ export async function checkMember({ host, etcd }: Connection): Promise<void> {
   if (!answers) refuse('ENOTCONN', `it does not answer, and its log is ${logOf(host, 'etcd')}`);
 }
 
+/** Returns true if etcd has too few voters without this host's. */
+export async function needsVote(connection: Connection): Promise<boolean> {
+  const { list } = await connection.hosts();
+  const members = await connection.etcd.knownMembers();
+  const own = memberOf(members, connection.host);
+  const others = members.filter((member) => member !== own && !member.isLearner);
+  return others.length < wantedMembers(activeHosts(list));
+}
+
 /** @throws OperatingError unless the installed etcd can run this host's member, or a new one if the host has none */
 export async function checkRelease({ host, kv }: Connection): Promise<void> {
   if (await hasEtcdData(host)) await checkUpgrade(host, await installedRelease(), kv);

@@ -81,6 +81,22 @@ async function checkStepBack(last: Release, installed: Release, kv: KeyValueStor
   if (kv !== undefined && installed.minor < (await commonMinor(kv))) refuseOlder(installed, last.minor);
 }
 
+/** A step back that `checkUpgrade` lets pass can still fail, and etcd says so only in its own log. */
+export async function stepBackWarnings(host: Host, installed: Release): Promise<string[]> {
+  const last = await notedRelease(host);
+  if (last === undefined || installed.minor >= last.minor) return [];
+  const advice = `If it does not start with ${formatRelease(installed)}, install 3.${last.minor} again`;
+  return [`this host's member of etcd has run ${formatRelease(last)}. ${advice}`];
+}
+
+/** The other members may have taken two steps while this one was down. It then crashes at each start. */
+export async function lagWarnings(host: Host, others: readonly Release[]): Promise<string[]> {
+  const last = await notedRelease(host);
+  const newest = Math.max(...others.map(({ minor }) => minor));
+  if (last === undefined || newest <= last.minor + 1) return [];
+  return [`etcd ${formatRelease(last)} cannot work with the members on 3.${newest}: install 3.${last.minor + 1} next`];
+}
+
 /**
  * @param kv tells the releases of the other members, if they have a majority
  * @throws OperatingError ENOTSUP unless the installed etcd can start on the member's data
