@@ -68,8 +68,9 @@ async function travel(world: World, environment: PoolEnvironment): Promise<void>
   }
   view.close();
   const disks = pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
-  const { disk, name } = must((await backupCopies(disks, clock.now().seconds, cipher))[0], 'there is a backup');
+  const { disk, name, about } = must((await backupCopies(disks, clock.now().seconds, cipher))[0], 'there is a backup');
   await restore(pool, readBackup(disk, name));
+  for (const ino of world.contentChanges.since(must(about, 'the backup has a header'))) present.delete(ino);
   await readUnchanged(world, pool, present);
   await pool.close();
 
@@ -112,7 +113,6 @@ function isUnchanged(before: InodeRow, now: InodeRow | undefined): boolean {
   if (now === undefined || now.links === 0 || now.generation !== before.generation || now.size !== before.size) {
     return false;
   }
-  // A client that dates content itself can change it without a new time.
   return now.changes === before.changes && sameTime(now.mtime, before.mtime) && sameTime(now.ctime, before.ctime);
 }
 

@@ -115,3 +115,8 @@ void t.test('a file is judged while a copy into it is under way', async (test) =
 void t.test('a leader that was succeeded rebuilds a replica from its working one', async (test) => {
   test.equal((await run(historyOf(4202465611))).error?.message, undefined);
 });
+
+// This was a bug in the model. The client wrote without a new time, and the pool did not use S3.
+void t.test('a file that was written after the index backup may be lost on a return to it', async (test) => {
+  test.equal((await run(historyOf(3947270368))).error?.message, undefined);
+});

@@ -33,6 +33,7 @@ import { has, SimulatedReplicas, SimulatedWorking, type ReplicaState, type Rows 
 import { difference, Trace } from './trace.js';
 import { expect, Violation } from '../violation.js';
 import { Watch } from '../watch.js';
+import { ContentChanges } from './content-changes.js';
 import { Duplicates, observeDedup } from './duplicates.js';
 import { firstSlots, keysOf, makeCompressible, observeBlobs } from './encoding.js';
 import { PoolProcess } from './pool-process.js';
@@ -56,6 +57,7 @@ export class World {
   readonly machine: SimulatedMachine;
   readonly replicas = new SimulatedReplicas();
   readonly watch = new Watch();
+  readonly contentChanges = new ContentChanges();
   readonly random: Random;
   readonly keys: PoolKeys | undefined;
   membership: Membership;
@@ -414,6 +416,7 @@ export class World {
         return this.trace.journal(journal, cipherFor('log', this), (entry) => {
           if (process.fenced) return;
           this.trace.append(entry);
+          this.contentChanges.appended(entry);
           this.watch.appended(entry, process, () => this.trace.rows(entry.point.position));
         });
       },
