@@ -48,7 +48,7 @@ export function checkEtcdStarts(connection: Connection): Promise<void> {
   });
 }
 
-/** Needs no member of etcd, so that a command can print them before it waits for a majority. */
+/** These warnings need no member of etcd, so a command can print them before it waits for a majority. */
 export async function releaseWarnings(host: Host): Promise<string[]> {
   if (!(await hasEtcdData(host))) return [];
   // The supervisor reports a missing etcd, and may have another PATH.

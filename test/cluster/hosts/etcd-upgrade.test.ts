@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
+import { needsVote } from '../../../src/cluster/hosts/etcd/member.js';
 import { parseRelease } from '../../../src/cluster/hosts/etcd/releases.js';
 import {
   checkUpgrade,
@@ -12,7 +13,8 @@ import {
   prepareUpgrade,
   stepBackWarnings,
 } from '../../../src/cluster/hosts/etcd/upgrade.js';
-import { etcdFolder, type Host } from '../../../src/cluster/hosts/machine/host.js';
+import type { Connection } from '../../../src/cluster/hosts/machine/connection.js';
+import { etcdFolder, type Host, urlOf } from '../../../src/cluster/hosts/machine/host.js';
 import { ETCD_SNAPSHOT_ENTRIES } from '../../../src/cluster/hosts/machine/limits.js';
 
 const release = (text: string) => must(parseRelease(text), 'it is a version');
@@ -94,6 +96,19 @@ t.test('a host gets no more than one release ahead of the members', async (t) =>
   await t.rejects(checkUpgrade(host, release('3.6.14'), membersOn(null, '3.5.30', '3.4.23')), /first run 3\.5$/);
   await t.resolves(checkUpgrade(host, release('3.6.14'), membersOn(null, null, null)));
   await t.resolves(checkUpgrade(host, release('3.5.30'), membersOn(null, '3.6.14', '3.6.14')));
+});
+
+t.test('a host that is ahead matters only if etcd needs its vote', async (t) => {
+  const hosts = [1, 2, 3, 4].map((id) => ({ id: `${id}`, host: `127.0.0.${id}`, port: 9000, state: 'active' }));
+  const members = hosts.map((host) => ({ id: host.id, peerUrls: [urlOf(host, 'etcdPeers')], isLearner: false }));
+  const isNeeded = (host: object, known: readonly object[]) => {
+    const etcd = { knownMembers: async () => known };
+    return needsVote({ host, etcd, hosts: async () => ({ list: { hosts } }) } as unknown as Connection);
+  };
+  const [first = {}, , , spare = {}] = hosts;
+  t.notOk(await isNeeded(spare, members.slice(0, 3)), 'three others vote');
+  t.ok(await isNeeded(first, members.slice(0, 3)), 'it is one of three voters');
+  t.ok(await isNeeded(spare, [...members.slice(0, 2), { ...members[2], isLearner: true }]), 'a learner has no vote');
 });
 
 t.test('3.7 waits for two snapshots that were taken when all members ran 3.6', async (t) => {

@@ -133,10 +133,13 @@ async function takeStep(connection: Connection, hosts: Hosts, members: readonly 
   }
 }
 
+function votersBesides(members: readonly Member[], member: Member | undefined): Member[] {
+  return members.filter(({ id, isLearner }) => id !== member?.id && !isLearner);
+}
+
 /** Returns the voters besides `member`, and those of them that do not answer. */
 export async function otherVoters(etcd: EtcdAdmin, member?: Member): Promise<{ all: Member[]; away: Member[] }> {
-  const members = await etcd.members();
-  const all = members.filter(({ id, isLearner }) => id !== member?.id && !isLearner);
+  const all = votersBesides(await etcd.members(), member);
   const healthy = await Promise.all(all.map((each) => etcd.isHealthy(each)));
   return { all, away: all.filter((_, at) => healthy[at] !== true) };
 }
@@ -178,8 +181,7 @@ export async function checkMember({ host, etcd }: Connection): Promise<void> {
 export async function needsVote(connection: Connection): Promise<boolean> {
   const { list } = await connection.hosts();
   const members = await connection.etcd.knownMembers();
-  const own = memberOf(members, connection.host);
-  const others = members.filter((member) => member !== own && !member.isLearner);
+  const others = votersBesides(members, memberOf(members, connection.host));
   return others.length < wantedMembers(activeHosts(list));
 }
 
