@@ -7,7 +7,7 @@ import { nativeIo } from '../native/native-io.js';
  */
 export const OPAQUE_ETAG_HEADER = 'x-ostraka-opaque-etag';
 
-/** A GetObject with this header reads from the server's disks. Other stores and earlier releases ignore it. */
+/** A GetObject with this header bypasses the server's own cache. Other stores and earlier releases ignore it. */
 export const UNCACHED_HEADER = 'x-ostraka-uncached';
 
 /** Continues a standard CRC-32C, in the way of `zlib.crc32`. */
