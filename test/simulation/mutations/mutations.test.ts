@@ -8,7 +8,7 @@ import { byTier } from '../../support/tier.js';
 import { collidingHashes, slowMoves } from './dedup-mutations.js';
 import { faultyEncoder } from './digest-mutations.js';
 import { run } from '../driver.js';
-import { mutations, slowReads } from './mutations.js';
+import { mutations, slowReads, slowSyncs } from './mutations.js';
 import { cutsOnceDurable, killedWorkers, onVersions, profiles, type Profile } from './profiles.js';
 import { Violation, type Rule } from '../violation.js';
 import type { Mutation } from './mutation.js';
@@ -102,8 +102,9 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   },
   'apply to replicas behind the barrier alone': {
     invariant: 'I4',
-    profile: profiles.busy,
+    profile: profiles.pausesAfterSave,
     caught: [['I4 durable', /the replica of voter/]],
+    control: slowSyncs,
   },
   'free late': { invariant: 'I5', profile: profiles.cutsAfterUnlink, from: 3, caught: [['bytes', unreadable]] },
   'free what nobody reads': {

@@ -15,6 +15,7 @@ import { restoredKey } from '../../../src/metadata/index/schema/pool-rows.js';
 import { TABLES } from '../../../src/metadata/index/schema/tables.js';
 import { LEADERSHIP_ID_BYTES } from '../../../src/metadata/quorum/format/lineage-record.js';
 import type { QuorumOptions } from '../../../src/metadata/quorum/api/quorum-log.js';
+import { REPLICA_INTERVAL_MS } from '../../../src/metadata/quorum/limits.js';
 import type { ReplicaStore } from '../../../src/metadata/quorum/api/state-machine.js';
 import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import type { StorageOptions } from '../../../src/data/storage/create-storage.js';
@@ -210,6 +211,17 @@ export const slowReads: Mutation = {
 
 const SLOW_READ_MS = 5000;
 
+/** The replicas are fed when the log pauses, so a sync of data must outlast that pause. */
+export const slowSyncs: Mutation = {
+  quorumOptions: (options) => ({
+    ...options,
+    syncData: async () => {
+      await options.clock.sleep(REPLICA_INTERVAL_MS + 2000);
+      return options.syncData();
+    },
+  }),
+};
+
 /** A verification calls every durable replica intact. */
 function unverifiedReplicas(options: QuorumOptions): QuorumOptions {
   const open: ReplicaStore['open'] = async (...given) =>
@@ -233,7 +245,7 @@ export const mutations = {
   'sync the log': await quorum('skipSync'),
   'wait for a majority': await quorum('acknowledgeEarly'),
   'look for data behind the barrier': { quorumOptions: (options) => ({ ...options, verifyEntry: async () => true }) },
-  'apply to replicas behind the barrier alone': await quorum('applyEarly'),
+  'apply to replicas behind the barrier alone': { ...slowSyncs, ...(await quorum('applyEarly')) },
   'free late': { namespace: freeEarly },
   'free what nobody reads': {
     ...slowReads,

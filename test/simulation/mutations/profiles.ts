@@ -345,6 +345,11 @@ export const profiles = {
     },
     { clients: 2 },
   ),
+  /** Nothing is changed for a while after a file was saved. */
+  pausesAfterSave: profile((script) => {
+    script.does(0, ['create', 'save'], 1000);
+    times(15, () => script.does(0, 'list', 1000));
+  }),
   /** A disk is replaced after it died. */
   deadDisks: profile((script) => {
     script.does(0, ['create', 'create', 'save', 'save', 'fsync'], 100).fault('comesBackEmpty').does(0, 'read', 8000);
