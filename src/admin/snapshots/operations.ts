@@ -249,7 +249,9 @@ export const snapshotOperations = [
       counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))),
       ...scoped,
     },
-    plan: () => Promise.resolve({ fieldsFor: () => ({ partitions: 'one' }) }),
+    // A leader of an early release refuses the field, and can be in a cluster only while its scope is `one`.
+    plan: (_, { isScopeOne }) =>
+      Promise.resolve({ fieldsFor: () => ({ partitions: isScopeOne === true ? undefined : 'one' }) }),
     route: {
       definition: 'new',
       otherwise: 'each',

@@ -43,6 +43,7 @@ import { partitionsOf } from '../registry/registry.js';
 import { ReplicaPlacer } from '../registry/replica-placer.js';
 import { readClusterReport } from '../registry/report.js';
 import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
+import { scopeOf } from '../registry/scope.js';
 import type { ConsoleSettings } from '../../pool/config/console-settings.js';
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../../pool/config/folders.js';
@@ -498,6 +499,7 @@ export class ClusterNode {
     return whole.tasks.begin(plain, (ended) => ({
       count: () => view.partitions,
       hasOlderNodes: nodesWithout(view.registry, 'fan-out').length > 0,
+      isScopeOne: scopeOf(view.registry) === 'one',
       ask: (partition, request) => {
         const operation = must(operations.get(request.verb), 'the request has an operation');
         return this.#handle(partition, { operation, request, connection: ended, caller: call.caller });
