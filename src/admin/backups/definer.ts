@@ -42,7 +42,7 @@ export function definerOf(host: Host): Definer {
         const status = await ask({ verb: 'status' });
         const { classes } = v.parse(classNamesSchema, status);
         if (classes.some((each) => each.name === name)) return;
-        await ask({ verb: 'class-define', name, code: formatCode(wanted), compression, disks, partitions: 'one' });
+        await ask({ verb: 'class-define', name, code: formatCode(wanted), compression, disks });
       });
     },
     async setOwnerQuota(owner, limits) {

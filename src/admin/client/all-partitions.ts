@@ -2,6 +2,7 @@
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
+import type { Scope } from '../../pool/config/cluster-settings.js';
 import { errorFrom } from '../../pool/process/error-message.js';
 import { completeAnswers, emptyCoverage, recordOutcome } from '../api/fan-out.js';
 import type { AnyRequest, Partitions } from '../api/operation.js';
@@ -16,13 +17,16 @@ export function answerIn({ answer, error }: PartitionStep): unknown {
   return answer;
 }
 
+/** What a node has said of its cluster. */
+type ClusterScope = Pick<AnswerOf<'cluster-scope'>, 'partitions' | 'fans_out'> & { readonly scope: Scope | 'unknown' };
+
 /**
  * Runs `work` with a client that takes `all_partitions`. A node of an earlier release does not, so this process then
  * runs the same tasks in its place.
  */
 export async function withFanOut<T>(
   node: Client,
-  { partitions: count, fans_out: fansOut }: Pick<AnswerOf<'cluster-scope'>, 'partitions' | 'fans_out'>,
+  { partitions: count, scope, fans_out: fansOut }: ClusterScope,
   connect: (partition: number) => Promise<Client>,
   work: (client: Pick<Client, 'request'>) => Promise<T>,
 ): Promise<T> {
@@ -43,7 +47,7 @@ export async function withFanOut<T>(
     if (sent.verb === 'partitions-more') return tasks.more(closing.signal);
     const operation = must(operations.get(sent.verb), 'the request has an operation');
     const call = { ...origin, operation, request: withoutReach(sent) };
-    return tasks.begin(call, () => ({ count: () => count, ask, hasOlderNodes: true }));
+    return tasks.begin(call, () => ({ count: () => count, ask, hasOlderNodes: true, isScopeOne: scope === 'one' }));
   };
   try {
     return await work({ request: request as Requester });
