@@ -261,6 +261,7 @@ class Router implements Responder {
       return;
     }
     // The cluster's own failures are not the client's.
+    if (thrown.s3Code === 'ServiceUnavailable') ticket.excuse();
     const error = thrown.status === 503 ? thrown : await ticket.refuse(thrown);
     const id = this.nextId();
     const { status, headers } = error;

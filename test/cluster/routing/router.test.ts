@@ -250,6 +250,23 @@ test('a request is held for a bounded time, and the error names the cause', asyn
 });
 
 test(
+  'a client that reads only after its large upload learns of an outage',
+  async (t, rig, follower) => {
+    await rig.resign(0);
+    const body = Buffer.alloc(64 * 2 ** 20);
+    const connection = await raw(follower, `PUT /${Bucket}/a HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`);
+    const sent = new Promise((resolve) => connection.socket.write(body, resolve));
+    const jumping = setInterval(() => (rig.clock.jumpedMs += 5000), 5);
+    const answer = await connection.receive(/<\/Error>/).finally(() => clearInterval(jumping));
+    t.match(answer, /^HTTP\/1.1 503[^]*has no leader/);
+    await sent;
+    t.equal(connection.socket.errored, null, 'the router takes the rest of the body');
+    t.equal(follower.router.load.refusals.address_failures, 0, "and does not count it against the client's address");
+  },
+  { router: { limits: { address_failures: 2 } } },
+);
+
+test(
   'strangers neither take the places of known clients nor fail without delay',
   async (t, rig, follower) => {
     await rig.resign(0);

@@ -28,6 +28,7 @@ export class Ticket {
   group: string;
   #key = ANONYMOUS;
   #admitted = false;
+  #isExcused = false;
   #slots: Slots | undefined;
 
   constructor(
@@ -79,9 +80,14 @@ export class Ticket {
     return this.admission.scheduler.take(this.#key, bytes / BYTES_PER_START);
   }
 
+  /** Notes that the server could not verify the signature, by its own fault. Discarding the body is then free. */
+  excuse(): void {
+    this.#isExcused = true;
+  }
+
   /** Counts a discarded piece of the body. Returns false if the rest should not be read. */
   discarded(bytes: number): boolean {
-    if (this.#key !== ANONYMOUS) return true;
+    if (this.#key !== ANONYMOUS || this.#isExcused) return true;
     return (
       this.admission.failures.count(
         this.group,
