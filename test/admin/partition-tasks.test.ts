@@ -145,7 +145,10 @@ t.test('the parts of a snapshot', async (t) => {
 t.test('a command that stands in for an earlier node sends `partitions` only where the scope needs it', async (t) => {
   const sentIn = async (scope: 'all' | 'one') => {
     const sent: unknown[] = [];
-    const request = (each: AnyRequest) => Promise.resolve(sent.push(each.partitions));
+    const request = (each: AnyRequest) => {
+      sent.push(each.partitions);
+      return Promise.resolve({});
+    };
     const leader = { request, close: () => undefined } as unknown as Client;
     await withFanOut(
       leader,
