@@ -1,6 +1,6 @@
 /** Waits until the cluster has been seen in the state that a command is about to report (I15). */
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { activeHosts, hostReports, presentHosts } from '../registry/hosts.js';
 import { partitionsOf, readRegistry, type Registry } from '../registry/registry.js';
@@ -26,9 +26,7 @@ interface Wanted {
 
 /** Waiting is of no use in a halted cluster. */
 export function refuseHalted(rollback: Registry['rollback']): void {
-  if (rollback === undefined) return;
-  const { message, hint } = rollbackError(rollback);
-  refuse('EPERM', message, hint);
+  if (rollback !== undefined) throw rollbackError(rollback);
 }
 
 function whileEtcdStarts(check: () => Promise<void>): Promise<void> {

@@ -15,9 +15,8 @@ import { Condition, within } from '../../base/async/waiting.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { allSettled, asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
-import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
-import { backoffMs, steady } from '../../base/tasks/backoff.js';
+import { steady } from '../../base/tasks/backoff.js';
 import { Task } from '../../base/tasks/task.js';
 import { type Lease, prefixEnd } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_PREFIX } from '../api/keys.js';
@@ -35,6 +34,7 @@ import { takeLocalLock } from '../node/partition/local-lock.js';
 import { keyPairOf, serveAdmission } from './machine/admission.js';
 import { ensureCertificate, revokeHosts } from './machine/certificates.js';
 import { Connection } from './machine/connection.js';
+import { LossScrubs } from './loss-scrubs.js';
 import { releaseDeadMember } from './etcd/dead-member.js';
 import { checkMember, checkRelease, followMembers, needsVote, otherVoters, reclaimSpace } from './etcd/member.js';
 import { type TunnelProxy, startTunnelProxy } from '../../base/net/tunnel-proxy.js';
@@ -88,9 +88,6 @@ function lastingLoss({ problems }: StatusReport): string | undefined {
   return problems.find(({ code }) => code === 'blobs-lost')?.message;
 }
 
-/** While a loss lasts, its scrub is repeated, because another host may have been down or full. */
-const RESCRUB = { firstMs: 3_600_000, maxMs: 30 * DAY_MS };
-
 class Supervisor {
   /** A pool is started once, so that `ostraka stop` keeps its meaning. */
   readonly started = new Set<string>();
@@ -112,9 +109,9 @@ class Supervisor {
   /** The versions of the list that the revocations and the store's keys follow. */
   #revokedVersion: number | undefined;
   #admittedVersion = 0;
-  /** The store's finding that it has lost data, and the one for which each partition was last scrubbed. */
+  /** The store's finding that it has lost data. */
   #loss: string | undefined;
-  readonly #scrubbed = new Map<string, { readonly loss: string; readonly runs: number; readonly againMs: number }>();
+  readonly #scrubs = new LossScrubs(systemClock);
   readonly #store: StoreWatch;
   #reported = { text: '', atMs: 0 };
   #certificateCheckedMs = -Infinity;
@@ -369,20 +366,17 @@ class Supervisor {
   async #scrubAfterLoss(): Promise<void> {
     const { host, connection } = this;
     const loss = this.#loss;
-    if (loss === undefined) return this.#scrubbed.clear();
+    if (loss === undefined) return this.#scrubs.clear();
     const { config } = await readRegistry(connection.kv);
     const scrub = async (partition: number): Promise<void> => {
       const pool = partitionName(host.cluster, partition);
-      const last = this.#scrubbed.get(pool);
-      const isKnown = last?.loss === loss;
-      if (isKnown && systemClock.monotonicMs() < last.againMs) return;
+      if (!this.#scrubs.isDue(pool, loss)) return;
       await askPool(host, pool, async (client) => {
         // A run in progress may have passed those shards.
         const { job } = await client.request({ verb: 'job', kind: 'scrub', action: 'status' });
         if (['running', 'waiting', 'paused'].includes(job.state)) return;
         await client.request({ verb: 'job', kind: 'scrub', action: 'start' });
-        const runs = isKnown ? last.runs + 1 : 1;
-        this.#scrubbed.set(pool, { loss, runs, againMs: systemClock.monotonicMs() + backoffMs(RESCRUB, runs) });
+        this.#scrubs.started(pool, loss);
         this.log('warn', `the store has lost data, so pool "${pool}" is scrubbed`);
       });
     };

@@ -53,8 +53,10 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
     (await container.run(['systemctl', 'status', '--full', '-n0', UNIT], { mayFail: true })).stdout;
   const etcdPid = (): Promise<string> => run('cat', '/run/ostraka/big.etcd-pid').then(({ stdout }) => stdout);
   await run('mkdir', '/srv/disk1', '/srv/disk2', '/srv/disk3');
-  await run('sh', '-c', 'umask 077 && head -c 64 /dev/urandom >/root/key');
-  await run('systemd-creds', 'encrypt', '--with-key=host', '--name=ostraka-big', '/root/key', '/root/key.cred');
+  for (const key of ['/root/key', '/root/next']) {
+    await run('sh', '-c', `umask 077 && head -c 64 /dev/urandom >${key}`);
+    await run('systemd-creds', 'encrypt', '--with-key=host', '--name=ostraka-big', key, `${key}.cred`);
+  }
 
   t.match(
     (await ostraka(1, 'create', 'big', '--encrypt', '--partitions', '1', ...options(1))).stdout,
@@ -78,6 +80,19 @@ t.test('a host as a service', { skip, timeout: 1_500_000 }, async (t) => {
   await until('systemd restarts the supervisor', isBack, LIMIT_MS);
   await healthy();
   t.equal(await etcdPid(), etcd, 'which adopts etcd');
+
+  const change = ['change-passphrase', 'big', '--key-file', '/root/key', '--new-key-file', '/root/next'];
+  await run(process.execPath, mainProgram, 'encryption', ...change);
+  for (const host of [2, 3]) await ostraka(host, 'start', 'big', '--key-file', '/root/next', '--remember-key-file');
+  const isReported = async (): Promise<boolean> => {
+    const { stdout } = await container.run([process.execPath, mainProgram, 'status', 'big', '--json'], {
+      mayFail: true,
+    });
+    return /"h1",\s*"message":\s*"[^"]*next boot/.test(stdout);
+  };
+  await until('the stale credential is reported', isReported, LIMIT_MS, 1000);
+  await ostraka(1, 'start', 'big', '--credential', '/root/next.cred');
+  await healthy();
 
   await ostraka(1, 'stop', 'big');
   t.notMatch(await processes(), /bin\/etcd --name|daemon\.js big/, 'a stop leaves nothing running');
