@@ -113,6 +113,7 @@ export class Daemon {
       },
     });
     this.#pool = pool;
+    this.#options.opened?.();
 
     const { objects, rangeDependencies: dependencies } = pool.namespace;
     const checkpoint = async () => pool.log.external?.renewCheckpoint();
@@ -300,7 +301,8 @@ export class Daemon {
 
   /** Why the pool is read-only, apart from a read-only mount that the operator asked for. */
   get readOnlyReason(): string | undefined {
-    return this.#pool?.readOnlyReason;
+    // An unmount can come before the start is reported, and a closed pool refuses changes too.
+    return this.#isClosing() ? undefined : this.#pool?.readOnlyReason;
   }
 
   /** Too few data disks are online to store or read a blob. */

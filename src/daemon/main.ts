@@ -35,10 +35,11 @@ import { stderrLog } from '../pool/process/logger.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
 import { sendToParent } from '../pool/process/parent-channel.js';
 import { serviceManagerOf, type ServiceManager } from '../pool/process/service-manager.js';
-import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from '../pool/process/takeover.js';
+import { execNextDaemon, CONNECTION_NAME, takeoverOf } from '../pool/process/takeover.js';
 import { checkDescriptorLimit } from '../data/storage/segments/descriptor-budget.js';
 import { Daemon } from './daemon.js';
 import { reopenWhenWritable } from './reopen.js';
+import { StopRequests } from './stop-requests.js';
 
 const EXIT_CLEAN = 0;
 const EXIT_NOT_DURABLE = 1;
@@ -46,8 +47,6 @@ const EXIT_BUG = 70;
 
 /** The time allowed for each announced step of the start. Reading a large index from slow disks takes minutes. */
 const START_STEP_LIMIT_MS = 10 * 60_000;
-
-const HAND_OVER_POLL_MS = 1000;
 
 /** Sends a message to the command that started the daemon. */
 const notifyLauncher: (message: LaunchMessage) => Promise<void> = sendToParent;
@@ -60,60 +59,6 @@ function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>):
   log('error', `${why}: the daemon exits, and the next one recovers the pool`, detail);
   // An ordinary exit waits for the other threads, and one of them may hang on a disk.
   return nativeIo().exitAtOnce(EXIT_BUG);
-}
-
-/**
- * Handles stop signals, and defers them until a daemon can unmount. A process that is taking over a mount must not exit
- * earlier, or the mount would be left dead. A process that is handing its mount over passes the request on to the next
- * daemon.
- */
-class StopRequests {
-  /** A stop was requested and has not begun yet. */
-  waiting: boolean;
-  readonly #log: Log;
-  #daemon: Daemon | undefined;
-  #listens = false;
-
-  constructor(takeover: Takeover | undefined, log: Log) {
-    this.waiting = takeover?.stop === true;
-    this.#log = log;
-    if (takeover !== undefined) this.#listen();
-  }
-
-  #listen(): void {
-    this.#listens = true;
-    for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
-      process.on(signal, () => {
-        this.#stop(signal);
-      });
-    }
-  }
-
-  #stop(why: string): void {
-    const daemon = this.#daemon;
-    if (daemon === undefined || daemon.handsOver) {
-      this.waiting = true;
-      // The handover may fail, in which case this daemon continues to serve.
-      if (daemon !== undefined) systemClock.after(HAND_OVER_POLL_MS, () => this.#stop(why));
-      return;
-    }
-    this.waiting = false;
-    this.#log('info', `stopping: ${why}`);
-    daemon.stop(true).catch((error: unknown) => {
-      this.#log('error', `the stop failed: ${asOperatingError(error).message}`);
-    });
-  }
-
-  /** Called when the daemon has started. It carries out a deferred stop. */
-  serves(daemon: Daemon): void {
-    if (!this.#listens) this.#listen();
-    this.#daemon = daemon;
-    if (this.waiting) this.#stop('requested earlier');
-    // The command that opened the pool has ended. Other connected commands may finish first.
-    process.on('disconnect', () => {
-      daemon.release();
-    });
-  }
 }
 
 /** Reports readiness and health to the service manager until the daemon stops. */
@@ -230,6 +175,7 @@ async function main(args: readonly string[]): Promise<number> {
         return await runNodeMount(
           { folders, pool: name, cluster, mountpoint, mountOptions, attended, log },
           { manager, notifyLauncher },
+          stops,
         );
       }
       if (work !== SERVE || cluster.partition !== 0) throw nodeNotRunning(definition.name, cluster);
@@ -255,6 +201,7 @@ async function main(args: readonly string[]): Promise<number> {
       listeners,
       environment: lead?.environment,
       workingFailed: lasting ? () => die(log, 'the working replica of the index has failed') : undefined,
+      opened: () => stops.defer(),
       mountLost: () => manager?.discard(CONNECTION_NAME),
       log,
       progress,
@@ -275,12 +222,13 @@ async function main(args: readonly string[]): Promise<number> {
     return EXIT_NOT_DURABLE;
   }
 
-  stops.serves(daemon);
   const status = await daemon.status();
   // The keeper restarts only a daemon that was ready, so it must learn that before the command returns.
   if (manager !== undefined) await serve(daemon, manager, status);
   await reportReady(daemon, status);
-  // The command may have exited before the `disconnect` listener was added.
+  stops.serves(daemon);
+  // The command that opened the pool has ended, or will. Other connected commands may finish first.
+  process.on('disconnect', () => daemon.release());
   if (!process.connected) daemon.release();
   if (lasting) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
 

@@ -1,29 +1,24 @@
 /** The life of a daemon process that mounts a partition on a node of a cluster. `main.ts` loads it. */
 import { systemClock } from '../base/async/clock.js';
-import { asOperatingError } from '../base/errors.js';
 import type { NodeProcess } from './node-main.js';
 import { NodeMount, type NodeMountOptions } from '../cluster/node/node-mount.js';
 import { startWatchdog } from '../pool/process/liveness.js';
+import type { StopRequests } from './stop-requests.js';
 
 /** Resolves with the exit code when the partition has been unmounted. @throws OperatingError if it cannot be mounted */
 export async function runNodeMount(
   options: NodeMountOptions,
   { manager, notifyLauncher }: NodeProcess,
+  stops: StopRequests,
 ): Promise<number> {
   const { mountpoint, log } = options;
   const mount = new NodeMount(options);
-  const { ended } = await mount.start();
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
-    process.on(signal, () => {
-      mount
-        .stop(true)
-        .catch((error: unknown) => log('error', `the unmount failed: ${asOperatingError(error).message}`));
-    });
-  }
+  const { ended } = await mount.start(() => stops.defer());
 
   const summary = `Mounted at ${mountpoint}`;
   await manager?.ready(systemClock, summary);
   await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: [] } });
+  stops.serves(mount);
   // A request through the mount would wait for a leader, which a restart of this process cannot bring back.
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(summary) };
   const endWatchdog = manager === undefined ? undefined : startWatchdog(watched, manager, systemClock);

@@ -5,6 +5,7 @@ import type { LaunchMessage } from '../pool/process/launch.js';
 import { ClusterNode, type NodeOptions } from '../cluster/node/cluster-node.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import type { ServiceManager } from '../pool/process/service-manager.js';
+import { onStopSignal } from '../pool/process/stop-signals.js';
 import { execNextDaemon } from '../pool/process/takeover.js';
 
 export interface NodeProcess {
@@ -19,13 +20,11 @@ export async function runNode(options: NodeOptions, { manager, notifyLauncher }:
   await node.start();
 
   let signalled = false;
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
-    process.on(signal, () => {
-      log('info', `stopping: ${signal}`);
-      signalled = true;
-      node.stop().catch(ignoreFailure);
-    });
-  }
+  onStopSignal((signal) => {
+    log('info', `stopping: ${signal}`);
+    signalled = true;
+    node.stop().catch(ignoreFailure);
+  });
 
   await manager?.ready(systemClock, node.summary);
   await notifyLauncher({ ready: { readOnlyReason: null, messages: [], endpoint: node.endpoint } });

@@ -17,6 +17,8 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
   /** Called if the working replica fails. The next daemon builds a new one. */
   readonly workingFailed?: (() => void) | undefined;
   readonly progress: (text: string) => void;
+  /** Called when the pool is open, before anything is mounted or served. */
+  readonly opened?: () => void;
   /** Connects a partition with the rest of its cluster. */
   readonly front?: PartitionFront | undefined;
   /** It comes with `front`, and copies a partition's settings to a new one. */

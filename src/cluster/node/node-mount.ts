@@ -87,10 +87,14 @@ export class NodeMount {
     this.#options = options;
   }
 
-  /** Mounts the partition. `ended` resolves after any unmount, when everything is closed. @throws OperatingError */
-  async start(): Promise<{ readonly ended: Promise<void> }> {
+  /**
+   * Mounts the partition. `ended` resolves after any unmount, when everything is closed.
+   * @param beforeMount is called when the leader has answered
+   * @throws OperatingError
+   */
+  async start(beforeMount: () => void): Promise<{ readonly ended: Promise<void> }> {
     try {
-      const { closed } = await this.#mount();
+      const { closed } = await this.#mount(beforeMount);
       const ended = closed.then(() => this.#stopping?.catch(ignoreFailure)).then(() => closeAll(this.#closers));
       return { ended };
     } catch (error) {
@@ -106,7 +110,7 @@ export class NodeMount {
     await this.#stopping;
   }
 
-  async #mount(): Promise<FuseMount> {
+  async #mount(beforeMount: () => void): Promise<FuseMount> {
     const { folders, pool, cluster, mountpoint, mountOptions, log } = this.#options;
     const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, salvage } = mountOptions;
     if (binding !== 'channel' || salvage) {
@@ -142,6 +146,7 @@ export class NodeMount {
       this.readOnlyReason = `node "${leader}" leads it; the mount accepts changes whenever this node does`;
     }
 
+    beforeMount();
     await cleanStaleMount(mountpoint).catch(orElse(0));
     const describe = namespace.describe.bind(namespace);
     await ensureFolder(folders.run, true);

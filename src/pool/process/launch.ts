@@ -124,6 +124,8 @@ export interface Launched {
   readonly logPath: string | undefined;
   /** In the foreground: asks the daemon to unmount and exit, even if files are open. */
   stop(): void;
+  /** Whether `stop` or the signal has asked for that. */
+  isStopping(): boolean;
   /** Without a mount: tells the daemon that this command no longer needs it. */
   disconnect(): void;
   /** Lets this process exit before the daemon does. */
@@ -302,6 +304,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
     endpoint: ready.endpoint,
     logPath,
     stop,
+    isStopping: () => child.killed,
     disconnect,
     unref,
     ended,

@@ -10,6 +10,8 @@ import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/clust
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { pattern } from '../../engine/namespace/fixture.js';
 import { cannotRun } from '../../posix/targets.js';
+import { environmentIn } from '../../data/disk/s3/test-store.js';
+import { ForegroundCommand, isMounted } from '../../support/foreground.js';
 import { pidsOf } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
@@ -156,6 +158,15 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     t.match((await b.ostraka(['unmount', CLUSTER], true)).stderr, /not mounted on this node/);
     t.match(await b.json('status', CLUSTER), { mountpoint: null });
     await a.ostraka(['check', CLUSTER, '--data']);
+  });
+
+  await t.test('Ctrl-C as soon as a foreground mount is there unmounts it', async (t) => {
+    const args = ['mount', CLUSTER, b.mountpoint, '--foreground'];
+    const command = new ForegroundCommand(t, args, environmentIn(b.folder));
+    await command.mounts(b.mountpoint);
+    command.signal('SIGINT');
+    t.equal(await command.ended, 0);
+    t.notOk(isMounted(b.mountpoint));
   });
   for (const node of nodes) t.notMatch(await node.logs(), /internal error/);
 });

@@ -21,6 +21,7 @@ import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
 import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
 import { userFolder } from '../../../pool/config/units.js';
+import { onStopSignal } from '../../../pool/process/stop-signals.js';
 import { command } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { ownCommand } from '../mounting/system.js';
@@ -123,7 +124,7 @@ export const clusterDemo = command(
       : resolve(directory);
   const hosts = await prepare(root, parseListen(port).port);
   const interrupted = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => interrupted.abort());
+  onStopSignal(() => interrupted.abort());
   try {
     print(output, hosts, await start(output, root, hosts, interrupted.signal));
     while (!interrupted.signal.aborted) await systemClock.sleep(POLL_MS);

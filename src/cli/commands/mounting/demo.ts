@@ -13,8 +13,10 @@ import { importPool } from '../../../admin/offline/import-pool.js';
 import type { Client } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
-import { isErrno, crashOnBug, OperatingError, asOperatingError, ignoreFailure } from '../../../base/errors.js';
+import { isErrno, crashOnBug, OperatingError, asOperatingError } from '../../../base/errors.js';
 import { shellWord } from '../../../base/printable.js';
+import { UNFINISHED_MARK } from '../../../data/disk/identity/superblock-file.js';
+import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
 import type { ConsoleSettings } from '../../../pool/config/console-settings.js';
 import { ownUid, type Folders, poolPaths } from '../../../pool/config/folders.js';
 import {
@@ -27,10 +29,13 @@ import { DEFAULT_REGION, type S3Settings, parseListen } from '../../../pool/conf
 import type { S3Report } from '../../../admin/monitoring/api/server-report.js';
 import { userFolder } from '../../../pool/config/units.js';
 import { createPool } from '../../../pool/offline/create-pool.js';
+import type { Launched } from '../../../pool/process/launch.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
+import type { Output } from '../../shared/output.js';
 import { closing } from '../../shared/with-pool.js';
-import { mountPool, waitInForeground } from './mount.js';
+import { waitInForeground } from './foreground.js';
+import { mountPool } from './mount.js';
 
 /** The name of the pool, and of its user and its bucket. */
 const DEMO = 'demo';
@@ -62,11 +67,29 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
     if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
   });
   const launched = await mountPool(context, DEMO, mountpoint, [], 'foreground with log file');
-  // The handlers for Ctrl-C are needed from now on.
-  const ended = waitInForeground(launched);
-  ended.catch(ignoreFailure);
-  const s3 = await prepare(context, 'S3', (client) => startS3(client, port));
-  const link = await prepare(context, 'the console', (client) => startConsole(client, consolePort));
+  const s3 = await prepare(context, launched, 'S3', (client) => startS3(client, port));
+  const link = await prepare(context, launched, 'the console', (client) => startConsole(client, consolePort));
+  if (!launched.isStopping()) printTour(output, { mountpoint, disks, s3, link, logPath: launched.logPath });
+  await waitInForeground(launched);
+  output.line(`Unmounted. The data is in ${parent(disks)}.`);
+});
+
+interface DemoS3 {
+  readonly server: S3Report | null;
+  readonly key: NewKeyReport;
+  readonly bucket: BucketReport;
+}
+
+interface Tour {
+  readonly mountpoint: string;
+  readonly disks: readonly string[];
+  readonly s3: DemoS3 | undefined;
+  /** The sign-in link of the console. */
+  readonly link: string | undefined;
+  readonly logPath: string | undefined;
+}
+
+function printTour(output: Output, { mountpoint, disks, s3, link, logPath }: Tour): void {
   const ostraka = `${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka`;
   const { bold, cyan } = output.colours;
   const secondDisk = disks[1] ?? '';
@@ -102,11 +125,9 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
     suggest(`cat ${shellWord(join(mountpoint, bucket.path ?? '', 'os-release'))}`);
   }
   output.line();
-  output.line(`The daemon logs to ${launched.logPath ?? ''}`);
+  output.line(`The daemon logs to ${logPath ?? ''}`);
   output.line('Ctrl-C unmounts the pool. Your files will still be there at the next start.');
-  await ended;
-  output.line(`Unmounted. The data is in ${parent(disks)}.`);
-});
+}
 
 /** Forgets the ports of the last demo, which may be taken by now. Settings that the user chose are kept. */
 async function forgetPorts(folders: Folders, s3Port: number, consolePort: number): Promise<void> {
@@ -123,15 +144,19 @@ async function forgetPorts(folders: Folders, s3Port: number, consolePort: number
 /** The mount is still of use if this fails, as it does on a read-only pool. */
 async function prepare<T>(
   { folders, output }: Context,
+  launched: Launched,
   what: string,
   start: (client: Client) => Promise<T>,
 ): Promise<T | undefined> {
-  const warn = (error: unknown): undefined => {
-    output.warning(`${what} could not be set up: ${asOperatingError(error).message}`);
-  };
-  const client = await ControlClient.connect(poolPaths(folders, DEMO).socket);
-  if (client === undefined) return undefined;
-  return closing(client, () => start(client).catch(warn));
+  try {
+    const client = await ControlClient.connect(poolPaths(folders, DEMO).socket);
+    if (client === undefined) return undefined;
+    return await closing(client, () => start(client));
+  } catch (thrown) {
+    const { message } = asOperatingError(thrown);
+    if (!launched.isStopping()) output.warning(`${what} could not be set up: ${message}`);
+    return undefined;
+  }
 }
 
 /** Starts a server on `port` or, if that is taken, on a port that the kernel chooses. */
@@ -143,10 +168,7 @@ function onFreePort<T>(port: number, enable: (port: number) => Promise<T>): Prom
 }
 
 /** Sets up a server on the loopback address, a bucket, and a new key. */
-async function startS3(
-  client: Client,
-  port: number,
-): Promise<{ server: S3Report | null; key: NewKeyReport; bucket: BucketReport }> {
+async function startS3(client: Client, port: number): Promise<DemoS3> {
   const status = await requestStatus(client);
   const server =
     status.s3 ?? (await onFreePort(port, (at) => client.request({ verb: 's3', settings: s3Settings(at) })));
@@ -188,28 +210,31 @@ async function preparePool({ folders, output }: Context): Promise<string[]> {
   if (found !== undefined) return found.members.filter(({ role }) => role === 'data').map(({ directory }) => directory);
   const data = userFolder('XDG_DATA_HOME', '.local/share');
   const disks = Array.from({ length: DISKS }, (_, index) => join(data, 'ostraka', 'demo', `disk${index + 1}`));
-  const there = await existing(disks);
-  const superblocks = await existing(disks.map((disk) => join(disk, 'ostraka.superblock')));
-  if (superblocks.length > 0) {
+  const formatted = await disksWith(disks, SUPERBLOCK_FILE);
+  const unfinished = await disksWith(formatted, UNFINISHED_MARK);
+  if (formatted.length > unfinished.length) {
     // The directories of an earlier demo are imported. Missing ones are not created again.
-    await importPool({ folders, directories: superblocks.map((path) => join(path, '..')), name: DEMO });
+    await importPool({ folders, directories: formatted, name: DEMO });
     output.line(`The demo pool was found in ${parent(disks)}.`);
     return disks;
   }
-  for (const disk of disks) {
-    if (!there.includes(disk)) await mkdir(disk, { recursive: true });
+  // `createPool` removes the remains of an interrupted creation, if no directory is missing that may have been in use.
+  if (formatted.length === 0) {
+    for (const disk of disks) await mkdir(disk, { recursive: true });
   }
   await createPool({ folders, name: DEMO, disks, code: { k: 4, m: 2 }, witnesses: [], zones: [] });
   output.line(`Created pool "${DEMO}" with six directories in ${parent(disks)}.`);
   return disks;
 }
 
-async function existing(paths: readonly string[]): Promise<string[]> {
+/** Returns the directories that hold a file of this name. */
+async function disksWith(disks: readonly string[], name: string): Promise<string[]> {
   const found: string[] = [];
-  for (const path of paths) {
+  for (const disk of disks) {
+    const path = join(disk, name);
     try {
       await lstat(path);
-      found.push(path);
+      found.push(disk);
     } catch (error) {
       crashOnBug(error);
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') {

@@ -20,7 +20,7 @@ import { readDefinition, definedPools, definitionPath, findDefinition } from '..
 import { BINDINGS } from '../../../frontend/api/mount.js';
 import { mountsAt, mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
-import { becomeDaemon, launchDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
+import { becomeDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
 import { serviceManagerOf } from '../../../pool/process/service-manager.js';
 import { takeoverOf } from '../../../pool/process/takeover.js';
 import { unlockPool, unlockService } from '../../keys/unlock-pool.js';
@@ -30,6 +30,7 @@ import { POOL, append } from '../../shared/parameters.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { present } from '../../shared/values.js';
 import { warnOfStart } from '../../shared/with-pool.js';
+import { launchForCommand, waitInForeground } from './foreground.js';
 
 export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
   clusterName: 'first',
@@ -80,7 +81,7 @@ Example:
   const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
   if (isService(foreground)) throw await becomeDaemon(daemon);
 
-  const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
+  const launched = await launchForCommand({ ...daemon, foreground, progress: (text) => output.remark(text) });
   const { readOnlyReason = null, endpoint = null } = launched;
   const warnings = present(
     ...launched.messages,
@@ -161,7 +162,7 @@ export async function mountPool(
 ): Promise<Launched> {
   const { output } = context;
   const checked = await checkMount(context, name, mountpoint, optionLists);
-  const launched = await launchDaemon({
+  const launched = await launchForCommand({
     ...checked,
     foreground: mode !== 'background',
     logsToFile: mode !== 'foreground',
@@ -279,21 +280,4 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
     path,
     hint: 'Give an empty directory, or use -o nonempty to hide its contents while the pool is mounted.',
   });
-}
-
-/**
- * Forwards stop signals to the daemon and waits for it to exit.
- * @throws OperatingError EIO unless it exits with 0
- */
-export async function waitInForeground(launched: Launched): Promise<void> {
-  const stop = (): void => launched.stop();
-  process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGHUP', stop);
-  const how = await launched.ended;
-  if (how !== 0) {
-    const source = launched.logPath === undefined ? 'messages above' : 'log';
-    throw new OperatingError('EIO', `the daemon exited with ${how}`, {
-      path: launched.logPath,
-      hint: `See its ${source} for the cause. The next mount recovers the pool.`,
-    });
-  }
 }

@@ -18,12 +18,14 @@ import { withServerOptions, type ServerOptions } from '../../../pool/config/serv
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
 import { checkBucketName } from '../../../engine/objects/bucket-store.js';
 import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
+import { onStopSignal } from '../../../pool/process/stop-signals.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { command, type Session } from '../../shared/command.js';
 import { askDaemon, warnOfStart, withDaemon } from '../../shared/with-pool.js';
 import type { Config } from '../apply/config-file.js';
-import { checkMount, waitInForeground } from '../mounting/mount.js';
+import { waitInForeground } from '../mounting/foreground.js';
+import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
 import { SERVER_FLAGS, serverOptionsOf, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
@@ -193,7 +195,7 @@ Example:
 }).action(async (session, given) => {
   const stopping = new AbortController();
   // The first process of a container gets no signal for which it has no handler.
-  for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(name, () => stopping.abort());
+  onStopSignal(() => stopping.abort());
   const addresses = { listen: given.listen ?? given.address, console: given.console ?? given.consoleAddress };
   const wanted = await takeWanted(session, { ...given, ...addresses });
   const { flags } = wanted;
