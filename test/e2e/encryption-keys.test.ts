@@ -29,12 +29,17 @@ while True:
   shown += data
   if answers and shown[seen:].endswith((b'passphrase: ', b'": ')):
     seen = len(shown)
-    os.write(terminal, answers.pop(0).encode() + b'\\r')
+    answer = answers.pop(0).encode()
+    os.write(terminal, answer if answer == b'\\x03' else answer + b'\\r')
 sys.stdout.buffer.write(shown)
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) & 255)
 `;
 
-function typing(pool: TestPool, answers: readonly string[], ...args: readonly string[]): Promise<RunResult> {
+function typing(
+  pool: Pick<TestPool, 'env'>,
+  answers: readonly string[],
+  ...args: readonly string[]
+): Promise<RunResult> {
   const command = [JSON.stringify(answers), process.execPath, mainProgram, ...args];
   return run('python3', ['-I', '-c', ON_TERMINAL, ...command], { env: pool.env, mayFail: true });
 }
@@ -192,6 +197,9 @@ t.test('passphrases and the recovery key', { skip: longOnly }, async (t) => {
   t.notMatch(created.stdout, /lait/, 'the terminal shows no passphrase');
   const recoveryKey = /Recovery key: (\S+)/.exec(created.stdout)?.[1] ?? '';
   t.equal((await typing(pool, ['\x03'], 'check', name)).code, 256 - 2, 'Ctrl-C ends the prompt with SIGINT');
+  const root = { OSTRAKA_ROOT_USER: 'admin', OSTRAKA_ROOT_PASSWORD: 'dummy-password' };
+  const server = await typing({ env: { ...pool.env, ...root } }, ['\x03'], 'server', ...pool.disks);
+  t.match(server, { code: DENIED, stdout: /no passphrase was entered/ }, 'and that of a command which handles it');
   const mounted = await typing(pool, ['wrong', 'caf\u00e9 au lait, hot'], 'mount', name, pool.mountpoint);
   t.match(mounted, { code: 0, stdout: /wrong key or passphrase[^]*is mounted/ });
   await writeFile(pool.at('file'), 'content');

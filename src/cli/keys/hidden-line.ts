@@ -27,6 +27,8 @@ export function readHiddenLine(prompt: () => void): Promise<string | undefined> 
     lines.on('SIGINT', () => {
       process.stdin.setRawMode(false);
       process.kill(process.pid, 'SIGINT');
+      // A command that handles the signal must not go on waiting for the line.
+      lines.close();
     });
     lines.once('close', () => {
       const line = typedAhead.shift();
