@@ -6,10 +6,11 @@ import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-cluster.js';
+import { READ_CACHE_REST_MS } from '../../../src/engine/namespace/limits.js';
 import { BenchClient } from '../../bench/s3/client.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
-import { until } from '../../support/pool.js';
+import { sleep, until } from '../../support/pool.js';
 
 const own = (host: string): string => `--advertise ${host} --listen :9000 --disk /mnt/a`;
 const joining = (host: string): string =>
@@ -92,8 +93,11 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
   });
 
   await t.test('only --force replaces a store that had the last copy of some data', async (t) => {
+    // The store has just served these shards. While they are in its cache, heal would rescue them from there.
+    await sleep(3 * READ_CACHE_REST_MS);
     await damage('h3', 'mnt/b');
-    await machines.run('h1', 'ostraka scrub big --watch', true);
+    const scrubbed = await machines.run('h1', 'ostraka scrub big --watch', true);
+    t.match(scrubbed.stdout, /damaged and 0 missing; 0 are repaired/, 'the data is lost without "h4"');
     const replacing = `${joining('h2')} --replace h4`;
     t.match(await machines.run('h2', replacing, true), { stderr: /add --force/ });
     t.not((await machines.run('h2', `${replacing} --force`, true)).code, 0, 'it does not claim that all is back');
