@@ -227,7 +227,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (manager !== undefined) await serve(daemon, manager, status);
   await reportReady(daemon, status);
   stops.serves(daemon);
-  // The command that opened the pool has ended, or will. Other connected commands may finish first.
+  // The channel closes when the command that opened the pool ends, which may have happened already.
   process.on('disconnect', () => daemon.release());
   if (!process.connected) daemon.release();
   if (lasting) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);

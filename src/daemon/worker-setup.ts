@@ -5,6 +5,7 @@ import { onAnyBug } from '../base/bugs.js';
 import { ignoreFailure } from '../base/errors.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
+import { onStopSignal } from '../pool/process/stop-signals.js';
 
 const EXIT_BUG = 70;
 const OOM_SCORE = '/proc/self/oom_score_adj';
@@ -18,7 +19,7 @@ export async function becomeWorker(
   io.endWithParent();
   process.title = `ostraka ${name} ${process.argv[2] ?? ''}`;
   // A terminal or a shutdown sends these to the parent too, which then lets the requests in progress end.
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
+  onStopSignal(() => undefined);
   onAnyBug((error) => {
     reportBug(error);
     return io.exitAtOnce(EXIT_BUG);

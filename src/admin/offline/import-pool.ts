@@ -2,12 +2,11 @@
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
-import { withDirectory } from '../../data/disk/identity/disk-opener.js';
 import { findPools } from '../../data/disk/identity/find-pools.js';
 import type { Member, Membership } from '../../data/disk/identity/membership.js';
 import { isEncrypted, type Superblock } from '../../data/disk/identity/superblock.js';
 import { placeOpener, resolvePlace } from '../../data/disk/places.js';
-import { isMarked } from '../../data/disk/identity/unfinished.js';
+import { areAllMarked } from '../../data/disk/identity/unfinished.js';
 import type { Folders } from '../../pool/config/folders.js';
 import {
   addDefinition,
@@ -133,10 +132,10 @@ async function refuseForeignDisks({ poolId }: Membership, directories: readonly 
   throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
 }
 
-/** Refuses a pool whose creation was interrupted. One disk without the unfinished mark proves that it was completed. */
+/** Refuses a pool whose creation was interrupted. */
 async function checkFinished({ poolName }: Membership, directories: readonly string[]): Promise<void> {
-  const marked = await Promise.all(directories.map((directory) => withDirectory(placeOpener(), directory, isMarked)));
-  if (!marked.every(Boolean)) return;
+  const isUnfinished = await areAllMarked(placeOpener(), directories);
+  if (!isUnfinished) return;
   throw new OperatingError('EINVAL', `the creation of pool "${poolName}" was interrupted, and it holds no data`, {
     hint: 'Create it again with "ostraka init".',
   });

@@ -28,6 +28,7 @@ import { findRegistry, partitionsOf, readRegistry } from '../registry/registry.j
 import { ensureFolder } from '../../pool/config/folders.js';
 import { findDefinition, storeS3Settings } from '../../pool/config/pool-definition.js';
 import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
+import { onStopSignal } from '../../pool/process/stop-signals.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { joinCluster } from '../node/membership.js';
 import { takeLocalLock } from '../node/partition/local-lock.js';
@@ -443,13 +444,14 @@ export async function superviseHost(
   let stopping = false;
   let startsPools = false;
   const changed = new Condition();
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGUSR2']) {
-    process.on(signal, () => {
-      if (signal === 'SIGUSR2') startsPools = true;
-      else stopping = true;
-      changed.notify();
-    });
-  }
+  onStopSignal(() => {
+    stopping = true;
+    changed.notify();
+  });
+  process.on('SIGUSR2', () => {
+    startsPools = true;
+    changed.notify();
+  });
 
   const lock = await takeLocalLock(stored.folders, `${stored.cluster}.host`, 'node');
   await ensureFolder(stored.folders.run, true);

@@ -124,7 +124,7 @@ export interface Launched {
   readonly logPath: string | undefined;
   /** In the foreground: asks the daemon to unmount and exit, even if files are open. */
   stop(): void;
-  /** Whether `stop` or the signal has asked for that. */
+  /** Whether this command has asked the daemon to stop, with `stop` or with `LaunchOptions.signal`. */
   isStopping(): boolean;
   /** Without a mount: tells the daemon that this command no longer needs it. */
   disconnect(): void;

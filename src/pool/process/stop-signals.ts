@@ -1,6 +1,6 @@
 /** The signals that ask a command or a daemon to stop. */
 
-const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
+export const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 /** Calls `listener` for each of them, in place of ending the process. Returns a function that removes the listener. */
 export function onStopSignal(listener: (signal: NodeJS.Signals) => void): () => void {

@@ -7,6 +7,7 @@ import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
+import { STOP_SIGNALS } from '../../../pool/process/stop-signals.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
@@ -18,8 +19,6 @@ import { recoverFrom } from './recover.js';
 
 const PROGRESS_MS = 500;
 const CHECKPOINT = 'checkpoint:';
-/** The signals that interrupt an export. */
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 export const index = noun('index', 'export, import, back up or place the index of a pool', {
   examples: ['export photos /backup/photos.ostraka'],
@@ -136,7 +135,7 @@ async function exportAndUnlink(output: Output, client: Client, path: string): Pr
     interrupted = true;
     requestJob(client, 'export', 'cancel').catch(ignoreFailure);
   };
-  for (const signal of SIGNALS) process.once(signal, cancel);
+  for (const signal of STOP_SIGNALS) process.once(signal, cancel);
   try {
     await requestJob(client, 'export', 'start', { path });
     const answer = await watchJob(output, client, 'export');
@@ -147,6 +146,6 @@ async function exportAndUnlink(output: Output, client: Client, path: string): Pr
     throw asOperatingError(error, { path });
   } finally {
     await rm(path, { force: true });
-    for (const signal of SIGNALS) process.off(signal, cancel);
+    for (const signal of STOP_SIGNALS) process.off(signal, cancel);
   }
 }

@@ -15,8 +15,9 @@ import { allPages } from '../../../admin/paging.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
 import { isErrno, crashOnBug, OperatingError, asOperatingError } from '../../../base/errors.js';
 import { shellWord } from '../../../base/printable.js';
-import { UNFINISHED_MARK } from '../../../data/disk/identity/superblock-file.js';
 import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
+import { areAllMarked } from '../../../data/disk/identity/unfinished.js';
+import { placeOpener } from '../../../data/disk/places.js';
 import type { ConsoleSettings } from '../../../pool/config/console-settings.js';
 import { ownUid, type Folders, poolPaths } from '../../../pool/config/folders.js';
 import {
@@ -210,15 +211,16 @@ async function preparePool({ folders, output }: Context): Promise<string[]> {
   if (found !== undefined) return found.members.filter(({ role }) => role === 'data').map(({ directory }) => directory);
   const data = userFolder('XDG_DATA_HOME', '.local/share');
   const disks = Array.from({ length: DISKS }, (_, index) => join(data, 'ostraka', 'demo', `disk${index + 1}`));
-  const formatted = await disksWith(disks, SUPERBLOCK_FILE);
-  const unfinished = await disksWith(formatted, UNFINISHED_MARK);
-  if (formatted.length > unfinished.length) {
+  const formatted = await withSuperblock(disks);
+  const isUnused = await areAllMarked(placeOpener(), formatted);
+  if (!isUnused) {
     // The directories of an earlier demo are imported. Missing ones are not created again.
     await importPool({ folders, directories: formatted, name: DEMO });
     output.line(`The demo pool was found in ${parent(disks)}.`);
     return disks;
   }
-  // `createPool` removes the remains of an interrupted creation, if no directory is missing that may have been in use.
+  // `createPool` removes the remains of an interrupted creation. A directory that is missing beside those may have been
+  // in use, so it is not created again.
   if (formatted.length === 0) {
     for (const disk of disks) await mkdir(disk, { recursive: true });
   }
@@ -227,11 +229,11 @@ async function preparePool({ folders, output }: Context): Promise<string[]> {
   return disks;
 }
 
-/** Returns the directories that hold a file of this name. */
-async function disksWith(disks: readonly string[], name: string): Promise<string[]> {
+/** Returns the directories that have a superblock. */
+async function withSuperblock(disks: readonly string[]): Promise<string[]> {
   const found: string[] = [];
   for (const disk of disks) {
-    const path = join(disk, name);
+    const path = join(disk, SUPERBLOCK_FILE);
     try {
       await lstat(path);
       found.push(disk);

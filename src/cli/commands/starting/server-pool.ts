@@ -20,11 +20,10 @@ import {
   type PoolDefinition,
 } from '../../../pool/config/pool-definition.js';
 import { newestState } from '../../../pool/config/state-on-disks.js';
-import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
 import { findPools, type FoundPool } from '../../../data/disk/identity/find-pools.js';
 import { STATE_DIRECTORY } from '../../../data/disk/identity/superblock-file.js';
 import { SUPERBLOCK_FILE } from '../../../data/disk/identity/superblock.js';
-import { isMarked } from '../../../data/disk/identity/unfinished.js';
+import { areAllMarked } from '../../../data/disk/identity/unfinished.js';
 import { placeOpener } from '../../../data/disk/places.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { createPool, type NewEncryption } from '../../../pool/offline/create-pool.js';
@@ -218,10 +217,8 @@ async function adopt(
 }
 
 /** Whether the creation of the pool was interrupted. */
-async function isUnfinished({ found }: FoundPool): Promise<boolean> {
-  const directories = [...found.values()];
-  const marks = await Promise.all(directories.map((directory) => withDirectory(placeOpener(), directory, isMarked)));
-  return marks.every(Boolean);
+function isUnfinished({ found }: FoundPool): Promise<boolean> {
+  return areAllMarked(placeOpener(), [...found.values()]);
 }
 
 /** @throws OperatingError */

@@ -40,6 +40,12 @@ export async function isMarked(directory: SuperblockDirectory): Promise<boolean>
   return names.includes(UNFINISHED_MARK) && names.includes(SUPERBLOCK_FILE);
 }
 
+/** Whether all of these disks are marked. One without the marker proves that the pool's creation was completed. */
+export async function areAllMarked(opener: DiskOpener, paths: readonly string[]): Promise<boolean> {
+  const marks = await Promise.all(paths.map((path) => withDirectory(opener, path, isMarked)));
+  return marks.every(Boolean);
+}
+
 /**
  * If the disk at `path` belongs to a pool whose creation was interrupted, locks all that pool's directories and passes
  * them to `remove`. Every member must be present, and marked or unused. Otherwise the pool may be in use, and this does
