@@ -17,7 +17,7 @@ COPY --from=build /package /
 FROM ${BASE_IMAGE}
 RUN --mount=type=bind,from=package,target=/mnt \
   apt-get update -q && \
-  DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends ca-certificates /mnt/ostraka_*.deb && \
+  DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends ca-certificates tzdata /mnt/ostraka_*.deb && \
   apt-get clean && rm -rf /var/lib/apt/lists/* /var/cache/debconf/*-old /var/lib/dpkg/*-old
 
 # A new named volume gets the owner and the mode of its mount point, and must be writable for any uid. There is no VOLUME, because an

@@ -7,7 +7,7 @@
 # Each group adds the programs for one purpose:
 #   test      "npm test"
 #   long      all long tests; single ones need service, container, backup, clients, servers, shells, postgres, samba,
-#             nfs, rotating, install, emulation or programs
+#             nfs, rotating, install, emulation, programs, guest-6.1, guest-6.12, device-mapper or kernel-nfs
 #   bench     the benchmarks; s3, backup, rotating and cluster are for single ones, and cluster also for the cluster's
 #             demo
 #   package   "npm run package"
@@ -48,6 +48,8 @@ if wants test long; then
   command -v chromium >/dev/null 2>&1 || need 'chromium fonts-liberation' 'the browser in which the console is tested'
   PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 'makes the hosts of the cluster tests' iproute
   PATH=$PATH:/usr/sbin command -v nft >/dev/null 2>&1 || need nftables 'cuts a host off in the cluster tests'
+  PATH=$PATH:/usr/sbin command -v mkfs.exfat >/dev/null 2>&1 || need exfatprogs 'formats a disk onto which the tests extract a backup'
+  PATH=$PATH:/usr/sbin command -v mount.exfat-fuse >/dev/null 2>&1 || need exfat-fuse 'mounts that disk' fuse-exfat exfat-utils
 fi
 if wants long service container; then
   command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs Debian for the tests in containers'
@@ -71,6 +73,16 @@ if wants long arm64 emulation; then
 fi
 if wants long emulation; then
   command -v qemu-aarch64 >/dev/null 2>&1 || need qemu-user 'runs the build for arm64 in the long tests'
+fi
+if wants long guest-6.1 guest-6.12; then
+  command -v qemu-system-x86_64 >/dev/null 2>&1 || need qemu-system-x86 "boots Debian's kernels for the tests"
+  command -v qemu-img >/dev/null 2>&1 || need qemu-utils 'creates the disks of those guests'
+  { [ -x /bin/busybox ] && ! ldd /bin/busybox; } >/dev/null 2>&1 || need busybox-static 'the first program of those guests'
+  [ -x /sbin/modprobe ] || need kmod 'loads their drivers'
+  [ -x /sbin/mkfs.ext4 ] || need e2fsprogs 'formats their disks'
+fi
+if wants long device-mapper; then
+  [ -x /sbin/dmsetup ] || need dmsetup "makes a guest's disks fail and hang"
 fi
 if wants long install; then
   command -v ccache >/dev/null 2>&1 || need ccache 'lets the tests of installations compile each file once'
@@ -183,11 +195,11 @@ if wants test long cluster; then unpack etcd etcd etcd-server "holds a cluster's
 if wants long backup; then [ -x /usr/sbin/sshd ] || unpack sshd sshd openssh-server 'receives backups in the tests'; fi
 if wants test long; then unpack nats nats-server nats-server 'receives notifications in the tests'; fi
 
-# These are unpacked with the libraries and Python modules that this machine lacks. See test/long/servers/servers.ts and
-# test/long/programs/nfs.test.ts.
+# These are unpacked with the libraries and Python modules that this machine lacks. See test/long/servers/servers.ts,
+# test/long/programs/nfs.test.ts and test/long/kernel/nfs-server.ts.
 unpack_with_libraries() { # FOLDER PROGRAM PURPOSE PACKAGE..
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
-  [ ! -x "$prefix/usr/bin/$2" ] || return 0
+  [ ! -x "$prefix/usr/bin/$2" ] && [ ! -x "$prefix/usr/sbin/$2" ] || return 0
   command -v apt-get >/dev/null 2>&1 || { say "$2 comes only from Debian, so its test is skipped."; return; }
   say "unpacking Debian's $4 into $prefix; $3"
   shift 3
@@ -206,6 +218,30 @@ if wants long servers; then
   unpack_with_libraries ceph radosgw 'the long tests copy from and to Ceph' radosgw ceph-mon ceph-osd ceph-base ceph-common
 fi
 if wants long nfs; then unpack_with_libraries ganesha ganesha.nfsd 'it exports a mount in the long tests' nfs-ganesha nfs-ganesha-vfs; fi
+if wants long kernel-nfs; then
+  unpack_with_libraries kernel-nfs exportfs 'a guest exports a mount with it' nfs-kernel-server nfs-common rpcbind netbase
+fi
+
+# The kernels are only unpacked, and this machine never boots them. See test/support/guest/kernels.ts.
+unpack_kernel() { # VERSION METAPACKAGE
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/linux-$1
+  [ ! -d "$prefix" ] && [ "$(uname -m)" = x86_64 ] || return 0
+  grep -qx 'VERSION_CODENAME=bookworm' /etc/os-release || { say "Linux $1 comes from Debian 12, so its tests are skipped."; return; }
+  say "unpacking Debian's Linux $1 into $prefix; the tests boot it in QEMU"
+  rm -rf "$prefix.new"
+  mkdir -p "$prefix.new"
+  download() { apt-get download -q "$(apt-cache depends "$1" | awk '/Depends: linux-image/ { print $2; exit }')"; }
+  (
+    cd "$prefix.new"
+    download "$2" || { apt-get update -q && download "$2"; } || exit
+    dpkg-deb -x linux-image-*.deb . && rm linux-image-*.deb || exit
+    [ -d lib ] || ln -s usr/lib lib
+    /sbin/depmod -b . "$(ls lib/modules)"
+  ) >&2 || fail 'the kernel could not be fetched. Run "apt-get update" as root, then start again.'
+  mv "$prefix.new" "$prefix"
+}
+if wants long guest-6.1; then unpack_kernel 6.1 linux-image-amd64; fi
+if wants long guest-6.12; then unpack_kernel 6.12 linux-image-6.12-amd64; fi
 
 # See src/packaging/target.ts and test/long/install/arm64.test.ts.
 unpack_for_arm64() { # FOLDER RELEASE PACKAGE..

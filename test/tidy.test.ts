@@ -79,6 +79,11 @@ const bans: readonly Ban[] = [
       'src/cli/commands/backups/streams.ts',
     ],
   },
+  {
+    what: "Node's local time, which can differ from the system's",
+    pattern: /\.[gs]et(FullYear|Month|Date|Day|Hours|Minutes|TimezoneOffset)\(|\bIntl\.DateTimeFormat\b/,
+    allowed: ['src/base/values/local-time.ts', 'src/web/'],
+  },
   { what: 'debugger', pattern: /^\s*debugger\b/, allowed: [] },
   { what: 'a leftover', pattern: /\b(TODO|FIXME|XXX|HACK)\b/, allowed: [] },
   { what: 'a silenced type error', pattern: /@ts-(ignore|nocheck|expect-error)/, allowed: [] },
@@ -125,11 +130,10 @@ function banned({ path, text }: Source): string[] {
 
 /** The ways to open a connection, and the files beside src/base/net/ that may use each. */
 const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
-  [
-    /import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/,
-    // It gets its agents from src/base/net/.
-    'data/disk/s3/bucket-http.ts',
-  ],
+  [/import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/],
+  // It is the only S3 client, and gets its agents from src/base/net/.
+  [/\bsendRequest\(/, 'data/disk/s3/bucket-http.ts'],
+  [/import (\* as \w+|\{[^}]*Command\b[^}]*\}) from '@aws-sdk\//],
   [
     /(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/,
     'pool/config/s3-settings.ts',

@@ -65,7 +65,7 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Why the pool is not healthy, the worst problem first. */
       problems: ReadonlyArray<{
-        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
+        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
@@ -200,6 +200,12 @@ export interface Operations {
         /** True while recent changes are not measured yet. More space may then be reclaimable than is shown. */
         measuring: boolean;
       } | null;
+      /** It is present while the growth of its use will soon fill the pool. */
+      filling?: {
+        growth_bytes_per_day: number;
+        /** The whole days until no space is free, if the growth goes on. */
+        days_left: number;
+      };
       /** Null while the pool is closed. */
       compression?: {
         /** The pool's setting. A storage class may have another. */
@@ -418,6 +424,23 @@ export interface Operations {
           monthly: number;
           yearly: number;
         } | null;
+        /** Null if the schedule has none, or if it cannot be read. */
+        budget?: {
+          /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+          max_history: string;
+          /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+          min_free: string;
+          /** The state before a sudden rewrite of most data does not give way for 14 days. */
+          rewrite_guard: boolean;
+          max_history_bytes: number | null;
+          min_free_bytes: number | null;
+          /** The space that counts against the limit. */
+          history_bytes: number;
+          /** `near`: snapshots will soon give way, or have within a day. `exceeded`: the budget cannot be met. */
+          state: "within" | "near" | "exceeded";
+          /** The snapshots that are known to stay because of a sudden rewrite. */
+          guarded: ReadonlyArray<string>;
+        } | null;
       } | null;
       /** Absent if the pool has no quotas, and while it is closed. */
       quotas?: {
@@ -493,6 +516,8 @@ export interface Operations {
           /** The failure after which the transfer is trying again. */
           retrying?: string;
         } | null;
+        /** The pool still equalled the last good copy at this time, so no run was needed. `overdue` counts from it. */
+        unchanged_at?: number;
         damage?: {
           /** The time of the run or the check that has found it. */
           at: number;
@@ -535,14 +560,45 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** An estimate of the share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed. */
           percent: number;
+          /** The share is that of their bytes. */
+          is_of_bytes?: boolean;
+          /** The top folder to which the figures refer, unless they cover the whole backup. */
+          folder?: string;
+          /** The changes in other folders, and the latest ones since. */
+          further?: ReadonlyArray<{
+            /** The time of the last state before the change. */
+            since: number;
+            /** The time of the first state after it. */
+            at: number;
+            /** The number of files before it. */
+            files: number;
+            /** The share of them that has vanished or changed. */
+            percent: number;
+            /** The share is that of their bytes. */
+            is_of_bytes?: boolean;
+            /** The top folder to which the figures refer, unless they cover the whole backup. */
+            folder?: string;
+          }>;
+        };
+        /** Something else has removed points from the destination. It stays until `backup-confirm`. */
+        vanished_points?: {
+          /** When it was last noticed. */
+          at: number;
+          count: number;
         };
         /** That of the destination. A bucket does not tell it. */
         free_space?: {
           bytes: number;
           /** When it was measured. */
           at: number;
+        };
+        /** In the status, it is present while the destination will soon be full. */
+        filling?: {
+          growth_bytes_per_day: number;
+          /** The whole days until no space is free, if the growth goes on. */
+          days_left: number;
         };
         /** The file from which a command has read the key, and whether the key was changed since. */
         key_file?: {
@@ -1434,7 +1490,7 @@ export interface Operations {
         error: string | null;
         /** The worst few. The status of the partition has all. */
         problems: ReadonlyArray<{
-          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
+          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;
@@ -1691,6 +1747,15 @@ export interface Operations {
         weekly?: number;
         monthly?: number;
         yearly?: number;
+      };
+      /** The parts of the budget to change. A new schedule gets a default for those that are not given. */
+      budget?: {
+        /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+        max_history?: string;
+        /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+        min_free?: string;
+        /** The state before a sudden rewrite of most data does not give way for 14 days. */
+        rewrite_guard?: boolean;
       };
     };
     answer: {
@@ -2041,6 +2106,8 @@ export interface Operations {
       days: number;
       /** When the next scrub is due, in seconds since 1970. */
       next_at: number | null;
+      /** The pool began with this interval, and nobody has set it since. */
+      is_preset?: boolean;
     };
   };
   /** List the findings of the last check, from the position `from`. */
@@ -2086,8 +2153,10 @@ export interface Operations {
         snapshot?: number;
         /** From the root of the pool, with one character for each byte. Null if the file has no name. */
         path: string | null;
-        /** The length of its extents in lost blobs, of which parts may still be readable. */
+        /** The length of its extents that cannot be read. Parts of them may still be readable. */
         bytes: number;
+        /** The offline disks whose return may make the file readable. If there are none, the file has lost data. The default is []. */
+        waits_for?: ReadonlyArray<number>;
       }>;
       /** The list is cut off. */
       more: boolean;
@@ -2141,6 +2210,10 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** The directories whose contents the snapshot, and so the stream, lacks. */
+          excluded?: ReadonlyArray<string>;
+          /** The paths that were purged from the snapshot, beginning at the sent directory. */
+          purged?: ReadonlyArray<string>;
           /** It is absent if no file lacks anything. */
           incomplete?: {
             count: number;
@@ -2669,6 +2742,8 @@ export interface Operations {
       name?: string;
       /** In a cluster, a node gives all parts of the new snapshot the same one. */
       identity?: string;
+      /** The snapshot also keeps the excluded directories. */
+      complete?: boolean;
     };
     answer: {
       name: string;
@@ -2686,6 +2761,8 @@ export interface Operations {
         /** Keys may have moved between two parts in which this differs. */
         bucket_map: number;
       };
+      /** The directories that it shows as empty, with the paths that they had. */
+      excluded?: ReadonlyArray<string>;
     };
   };
   /** List the snapshots. */
@@ -2711,6 +2788,15 @@ export interface Operations {
           /** Keys may have moved between two parts in which this differs. */
           bucket_map: number;
         };
+        /** The directories that it shows as empty, with the paths that they had. */
+        excluded?: ReadonlyArray<string>;
+        /** The paths that were removed from it afterwards. */
+        purges?: ReadonlyArray<{
+          /** Null if the record was damaged. */
+          path: string | null;
+          at: number;
+          state: "running" | "done" | "incomplete";
+        }>;
         /** The backup that keeps the snapshot, to find what has changed since. */
         base_of?: string;
         /** The file data that deleting only this snapshot would free. Null if it could not be counted. */
@@ -2778,7 +2864,10 @@ export interface Operations {
         /** The path that a renamed file leaves. */
         from: string | null;
       }>;
-      state: null;
+      /** Null unless some directories were not compared. */
+      state: {
+        excluded: ReadonlyArray<string>;
+      } | null;
       /** True for the last page. */
       done: boolean;
     };
@@ -2931,7 +3020,7 @@ export interface Operations {
       };
     };
   };
-  /** Change the given counts of the snapshot schedule, and report it. */
+  /** Change the given counts of the snapshot schedule and its budget, and report them. */
   'snapshot-schedule': {
     request: {
       counts?: {
@@ -2940,6 +3029,15 @@ export interface Operations {
         weekly?: number;
         monthly?: number;
         yearly?: number;
+      };
+      /** The parts of the budget to change. A new schedule gets a default for those that are not given. */
+      budget?: {
+        /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+        max_history?: string;
+        /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+        min_free?: string;
+        /** The state before a sudden rewrite of most data does not give way for 14 days. */
+        rewrite_guard?: boolean;
       };
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
       partitions?: "all" | "one";
@@ -2953,8 +3051,310 @@ export interface Operations {
         monthly: number;
         yearly: number;
       };
+      /** Without a schedule, it is the one that a new schedule would get. It is absent if it cannot be read. */
+      budget?: {
+        /** The most space that snapshots may take: a share such as "20%", a size such as "512MiB", or "none". */
+        max_history: string;
+        /** The free space below which scheduled snapshots give way: a share such as "20%", a size such as "512MiB", or "none". */
+        min_free: string;
+        /** The state before a sudden rewrite of most data does not give way for 14 days. */
+        rewrite_guard: boolean;
+      };
       /** Why the schedule's last round failed. */
       failure: string | null;
+    };
+  };
+  /** List the entries of a directory with their live data and their history, the largest first. */
+  'du': {
+    request: {
+      /** The names from the root of the pool. */
+      path: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+      /** The default is 10000. */
+      limit?: number;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        name: string;
+        is_directory: boolean;
+        /** False if only history has the name. */
+        is_present: boolean;
+        /** The directory is excluded from snapshots. */
+        is_excluded: boolean;
+        /** The present files, without directories. */
+        files: number;
+        /** Their data, before redundancy. */
+        live_bytes: number;
+        /** The sum of the next two. */
+        history_bytes: number;
+        /** The data that only snapshots keep. */
+        snapshot_bytes: number;
+        /** The older versions of S3 objects. */
+        version_bytes: number;
+      }>;
+      state: {
+        /** The names that were examined so far. */
+        examined: number;
+        /** Null until the end. */
+        result: {
+          path: string;
+          /** The sum of the entries, the rest, and what has no path. */
+          total: {
+            /** The present files, without directories. */
+            files: number;
+            /** Their data, before redundancy. */
+            live_bytes: number;
+            /** The sum of the next two. */
+            history_bytes: number;
+            /** The data that only snapshots keep. */
+            snapshot_bytes: number;
+            /** The older versions of S3 objects. */
+            version_bytes: number;
+          };
+          /** The entries beyond the limit. */
+          rest: {
+            entries: number;
+            /** The present files, without directories. */
+            files: number;
+            /** Their data, before redundancy. */
+            live_bytes: number;
+            /** The sum of the next two. */
+            history_bytes: number;
+            /** The data that only snapshots keep. */
+            snapshot_bytes: number;
+            /** The older versions of S3 objects. */
+            version_bytes: number;
+          };
+          /** For the root: unfinished uploads, deleted files that are still open, and what deleted snapshots have yet to free. */
+          unnamed: {
+            /** The present files, without directories. */
+            files: number;
+            /** Their data, before redundancy. */
+            live_bytes: number;
+            /** The sum of the next two. */
+            history_bytes: number;
+            /** The data that only snapshots keep. */
+            snapshot_bytes: number;
+            /** The older versions of S3 objects. */
+            version_bytes: number;
+          } | null;
+        } | null;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** List the distinct versions that a file has in the snapshots and now, oldest first. */
+  'snapshot-versions': {
+    request: {
+      /** The names from the root of the pool. */
+      path: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        type: "file" | "directory" | "symlink" | "special";
+        size: number;
+        modified_at: number;
+        /** The file has this version now. */
+        is_present: boolean;
+        /** Some of its data is known to be unreadable. */
+        is_damaged: boolean;
+        /** The number of snapshots that have it. */
+        snapshots: number;
+        /** The oldest of them. */
+        first: {
+          name: string;
+          created_at: number;
+        } | null;
+        /** The newest of them. */
+        last: {
+          name: string;
+          created_at: number;
+        } | null;
+      }>;
+      state: null;
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Search the present files and all snapshots for a name. */
+  'snapshot-find': {
+    request: {
+      /** The names from the root of the pool. */
+      path: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+      /** A part of the name, in any case. * stands for any text. */
+      name: string;
+      /** The default is 1000. */
+      limit?: number;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        path: string;
+        type: "file" | "directory" | "symlink" | "special";
+        /** False if the path has been deleted or renamed. */
+        is_present: boolean;
+        /** The newest snapshot that has the path. */
+        last: {
+          name: string;
+          created_at: number;
+        } | null;
+      }>;
+      state: {
+        /** The names that were examined so far. */
+        examined: number;
+        /** More paths match than the limit allows. */
+        is_cut: boolean;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Exclude the contents of a directory from later snapshots, or include them again. */
+  'snapshot-exclude': {
+    request: {
+      /** The names from the root of the pool. */
+      path: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+      excluded: boolean;
+    };
+    answer: {
+      path: string;
+      /** False if the directory was already marked in this way. */
+      changed: boolean;
+    };
+  };
+  /** List the directories that are excluded from snapshots. */
+  'snapshot-exclusions': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<{
+        path: string;
+        /** Why snapshots keep its contents all the same. */
+        obstacle: string | null;
+      }>;
+      state: null;
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Check that a path can be purged, count what that would free, and list the snapshots that have it. */
+  'snapshot-purge-summary': {
+    request: {
+      /** The names from the root of the pool. */
+      path: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+      /** Leaves the path in snapshots that are held, instead of refusing. */
+      skipHeld?: boolean;
+      /** Leaves the path in the snapshots from which repositories and streams continue. */
+      skipBases?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        name: string;
+        /** Why the snapshot keeps the path. */
+        kept: "held" | "base" | "mirror" | null;
+        /** The backup whose next run replaces the snapshot. */
+        backup?: string;
+      }>;
+      state: {
+        /** The names that were examined so far. */
+        examined: number;
+        /** The names that were removed so far. */
+        removed: number;
+        /** The purge is in the index, and completes even if the command ends. */
+        is_recorded: boolean;
+        /** Null until everything is examined. */
+        outcome: {
+          path: string;
+          files: number;
+          /** The file data that the purge frees at least, before redundancy. */
+          freed_bytes: number;
+          /** The files that stay in snapshots under another path, and the name of one such snapshot. */
+          elsewhere: {
+            files: number;
+            snapshot: string;
+          } | null;
+          /** The pool still has the path, or older versions of its keys. A purge leaves those. */
+          is_present: boolean;
+          /** The backups that cover the path. A purge changes none of their copies. */
+          copies: ReadonlyArray<{
+            backup: string;
+            kind: "repository" | "mirror";
+            /** Whether its last copy has the path. "perhaps" means that a pattern may exclude it, or that only older copies may. */
+            has_path: "yes" | "perhaps";
+            /** Its base is changed, so its next run reads all files again. */
+            starts_over: boolean;
+          }>;
+          /** A snapshot from which "ostraka send" continues is changed. */
+          changes_sent: boolean;
+        } | null;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Remove a file or a tree from all snapshots, and list those that had it. */
+  'snapshot-purge': {
+    request: {
+      /** The names from the root of the pool. */
+      path: ReadonlyArray<string>;
+      /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+      escaped?: boolean;
+      /** Leaves the path in snapshots that are held, instead of refusing. */
+      skipHeld?: boolean;
+      /** Leaves the path in the snapshots from which repositories and streams continue. */
+      skipBases?: boolean;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        name: string;
+        /** Why the snapshot keeps the path. */
+        kept: "held" | "base" | "mirror" | null;
+        /** The backup whose next run replaces the snapshot. */
+        backup?: string;
+      }>;
+      state: {
+        /** The names that were examined so far. */
+        examined: number;
+        /** The names that were removed so far. */
+        removed: number;
+        /** The purge is in the index, and completes even if the command ends. */
+        is_recorded: boolean;
+        /** Null until everything is examined. */
+        outcome: {
+          path: string;
+          files: number;
+          /** The file data that the purge frees at least, before redundancy. */
+          freed_bytes: number;
+          /** The files that stay in snapshots under another path, and the name of one such snapshot. */
+          elsewhere: {
+            files: number;
+            snapshot: string;
+          } | null;
+          /** The pool still has the path, or older versions of its keys. A purge leaves those. */
+          is_present: boolean;
+          /** The backups that cover the path. A purge changes none of their copies. */
+          copies: ReadonlyArray<{
+            backup: string;
+            kind: "repository" | "mirror";
+            /** Whether its last copy has the path. "perhaps" means that a pattern may exclude it, or that only older copies may. */
+            has_path: "yes" | "perhaps";
+            /** Its base is changed, so its next run reads all files again. */
+            starts_over: boolean;
+          }>;
+          /** A snapshot from which "ostraka send" continues is changed. */
+          changes_sent: boolean;
+        } | null;
+      };
+      /** True for the last page. */
+      done: boolean;
     };
   };
   /** List the backups and the mirrors. */
@@ -3011,6 +3411,8 @@ export interface Operations {
           /** The failure after which the transfer is trying again. */
           retrying?: string;
         } | null;
+        /** The pool still equalled the last good copy at this time, so no run was needed. `overdue` counts from it. */
+        unchanged_at?: number;
         damage?: {
           /** The time of the run or the check that has found it. */
           at: number;
@@ -3053,14 +3455,45 @@ export interface Operations {
           at: number;
           /** The number of files before it. */
           files: number;
-          /** An estimate of the share of them that has vanished or changed. */
+          /** The share of them that has vanished or changed. */
           percent: number;
+          /** The share is that of their bytes. */
+          is_of_bytes?: boolean;
+          /** The top folder to which the figures refer, unless they cover the whole backup. */
+          folder?: string;
+          /** The changes in other folders, and the latest ones since. */
+          further?: ReadonlyArray<{
+            /** The time of the last state before the change. */
+            since: number;
+            /** The time of the first state after it. */
+            at: number;
+            /** The number of files before it. */
+            files: number;
+            /** The share of them that has vanished or changed. */
+            percent: number;
+            /** The share is that of their bytes. */
+            is_of_bytes?: boolean;
+            /** The top folder to which the figures refer, unless they cover the whole backup. */
+            folder?: string;
+          }>;
+        };
+        /** Something else has removed points from the destination. It stays until `backup-confirm`. */
+        vanished_points?: {
+          /** When it was last noticed. */
+          at: number;
+          count: number;
         };
         /** That of the destination. A bucket does not tell it. */
         free_space?: {
           bytes: number;
           /** When it was measured. */
           at: number;
+        };
+        /** In the status, it is present while the destination will soon be full. */
+        filling?: {
+          growth_bytes_per_day: number;
+          /** The whole days until no space is free, if the growth goes on. */
+          days_left: number;
         };
         /** The file from which a command has read the key, and whether the key was changed since. */
         key_file?: {
@@ -3216,6 +3649,8 @@ export interface Operations {
       verifyEvery?: number;
       /** The default is false. */
       replace?: boolean;
+      /** If the destination holds another pool's files, which this pool has not restored, the request fails with the subcode `not-restored`. Otherwise that is a warning. */
+      refuseUnrestored?: boolean;
       /** In a cluster: whether it concerns all partitions, or only the one that is asked. The default is what the name of the pool stands for. */
       partitions?: "all" | "one";
     };
@@ -3269,6 +3704,8 @@ export interface Operations {
         /** The failure after which the transfer is trying again. */
         retrying?: string;
       } | null;
+      /** The pool still equalled the last good copy at this time, so no run was needed. `overdue` counts from it. */
+      unchanged_at?: number;
       damage?: {
         /** The time of the run or the check that has found it. */
         at: number;
@@ -3311,14 +3748,45 @@ export interface Operations {
         at: number;
         /** The number of files before it. */
         files: number;
-        /** An estimate of the share of them that has vanished or changed. */
+        /** The share of them that has vanished or changed. */
         percent: number;
+        /** The share is that of their bytes. */
+        is_of_bytes?: boolean;
+        /** The top folder to which the figures refer, unless they cover the whole backup. */
+        folder?: string;
+        /** The changes in other folders, and the latest ones since. */
+        further?: ReadonlyArray<{
+          /** The time of the last state before the change. */
+          since: number;
+          /** The time of the first state after it. */
+          at: number;
+          /** The number of files before it. */
+          files: number;
+          /** The share of them that has vanished or changed. */
+          percent: number;
+          /** The share is that of their bytes. */
+          is_of_bytes?: boolean;
+          /** The top folder to which the figures refer, unless they cover the whole backup. */
+          folder?: string;
+        }>;
+      };
+      /** Something else has removed points from the destination. It stays until `backup-confirm`. */
+      vanished_points?: {
+        /** When it was last noticed. */
+        at: number;
+        count: number;
       };
       /** That of the destination. A bucket does not tell it. */
       free_space?: {
         bytes: number;
         /** When it was measured. */
         at: number;
+      };
+      /** In the status, it is present while the destination will soon be full. */
+      filling?: {
+        growth_bytes_per_day: number;
+        /** The whole days until no space is free, if the growth goes on. */
+        days_left: number;
       };
       /** The file from which a command has read the key, and whether the key was changed since. */
       key_file?: {
@@ -3344,6 +3812,16 @@ export interface Operations {
           value: string | null;
         }>;
       };
+      /** What each pattern matches now. `backup-set` tells if the request has patterns or paths. */
+      matches?: ReadonlyArray<{
+        pattern: string;
+        /** The names that it matches. A directory stands for all that it holds. */
+        count: number;
+        /** The first of them. A directory ends with a slash. */
+        examples: ReadonlyArray<string>;
+        /** False if the search has ended early, so that there may be more. */
+        is_complete: boolean;
+      }>;
     };
   };
   /** Change a backup; omitted fields keep their values, and null removes one. */
@@ -3443,6 +3921,8 @@ export interface Operations {
         /** The failure after which the transfer is trying again. */
         retrying?: string;
       } | null;
+      /** The pool still equalled the last good copy at this time, so no run was needed. `overdue` counts from it. */
+      unchanged_at?: number;
       damage?: {
         /** The time of the run or the check that has found it. */
         at: number;
@@ -3485,8 +3965,33 @@ export interface Operations {
         at: number;
         /** The number of files before it. */
         files: number;
-        /** An estimate of the share of them that has vanished or changed. */
+        /** The share of them that has vanished or changed. */
         percent: number;
+        /** The share is that of their bytes. */
+        is_of_bytes?: boolean;
+        /** The top folder to which the figures refer, unless they cover the whole backup. */
+        folder?: string;
+        /** The changes in other folders, and the latest ones since. */
+        further?: ReadonlyArray<{
+          /** The time of the last state before the change. */
+          since: number;
+          /** The time of the first state after it. */
+          at: number;
+          /** The number of files before it. */
+          files: number;
+          /** The share of them that has vanished or changed. */
+          percent: number;
+          /** The share is that of their bytes. */
+          is_of_bytes?: boolean;
+          /** The top folder to which the figures refer, unless they cover the whole backup. */
+          folder?: string;
+        }>;
+      };
+      /** Something else has removed points from the destination. It stays until `backup-confirm`. */
+      vanished_points?: {
+        /** When it was last noticed. */
+        at: number;
+        count: number;
       };
       /** That of the destination. A bucket does not tell it. */
       free_space?: {
@@ -3494,12 +3999,28 @@ export interface Operations {
         /** When it was measured. */
         at: number;
       };
+      /** In the status, it is present while the destination will soon be full. */
+      filling?: {
+        growth_bytes_per_day: number;
+        /** The whole days until no space is free, if the growth goes on. */
+        days_left: number;
+      };
       /** The file from which a command has read the key, and whether the key was changed since. */
       key_file?: {
         path: string;
         is_replaced: boolean;
       };
       warnings: ReadonlyArray<string>;
+      /** What each pattern matches now. `backup-set` tells if the request has patterns or paths. */
+      matches?: ReadonlyArray<{
+        pattern: string;
+        /** The names that it matches. A directory stands for all that it holds. */
+        count: number;
+        /** The first of them. A directory ends with a slash. */
+        examples: ReadonlyArray<string>;
+        /** False if the search has ended early, so that there may be more. */
+        is_complete: boolean;
+      }>;
     };
   };
   /** Return what a new machine must know to restore a backup. */
@@ -3574,7 +4095,7 @@ export interface Operations {
   'backup-files': {
     request: {
       name: string;
-      /** A point as `backup-points` names it. The default is the newest of this pool. */
+      /** A point as `backup-points` names it. The default is as in `backup-restore`. */
       point?: string;
       /** From the top of what was copied. Write a byte that is not UTF-8 as `\xNN`. The default is "/". */
       path?: string;
@@ -3601,8 +4122,12 @@ export interface Operations {
         exclusions_id?: string;
         /** Most files had vanished or changed since this time, and nobody had confirmed that. */
         unconfirmed_since?: number;
+        /** The paths that the mirror's pool has purged from it. */
+        purged?: ReadonlyArray<string>;
         /** Whether the backup's last check has found it incomplete. */
         damaged?: boolean;
+        /** Why a restore does not take it unasked, if the points before it are better. */
+        doubt?: "empty" | "damaged" | "unconfirmed" | "smaller";
       };
       items: ReadonlyArray<{
         /** From the top of what was copied. A byte B that is not UTF-8 is the code unit 0xdc00 + B. */
@@ -3643,7 +4168,7 @@ export interface Operations {
       snapshots_left: ReadonlyArray<string>;
     };
   };
-  /** Confirm that most files were meant to vanish or change, so that points and snapshots expire again. */
+  /** Accept a change of most files, so that points and snapshots expire again, and vanished points. */
   'backup-confirm': {
     request: {
       name: string;
@@ -3652,6 +4177,36 @@ export interface Operations {
       name: string;
       /** False if no such change was waiting. */
       confirmed: boolean;
+      /** The change of files that is now confirmed. */
+      mass_change?: {
+        /** The time of the last state before the change. */
+        since: number;
+        /** The time of the first state after it. */
+        at: number;
+        /** The number of files before it. */
+        files: number;
+        /** The share of them that has vanished or changed. */
+        percent: number;
+        /** The share is that of their bytes. */
+        is_of_bytes?: boolean;
+        /** The top folder to which the figures refer, unless they cover the whole backup. */
+        folder?: string;
+        /** The changes in other folders, and the latest ones since. */
+        further?: ReadonlyArray<{
+          /** The time of the last state before the change. */
+          since: number;
+          /** The time of the first state after it. */
+          at: number;
+          /** The number of files before it. */
+          files: number;
+          /** The share of them that has vanished or changed. */
+          percent: number;
+          /** The share is that of their bytes. */
+          is_of_bytes?: boolean;
+          /** The top folder to which the figures refer, unless they cover the whole backup. */
+          folder?: string;
+        }>;
+      };
     };
   };
   /** List the points in time at a backup's destination, oldest first. */
@@ -3681,8 +4236,12 @@ export interface Operations {
         exclusions_id?: string;
         /** Most files had vanished or changed since this time, and nobody had confirmed that. */
         unconfirmed_since?: number;
+        /** The paths that the mirror's pool has purged from it. */
+        purged?: ReadonlyArray<string>;
         /** Whether the backup's last check has found it incomplete. */
         damaged?: boolean;
+        /** Why a restore does not take it unasked, if the points before it are better. */
+        doubt?: "empty" | "damaged" | "unconfirmed" | "smaller";
       }>;
       /** The `from` of the next page. */
       next: number | null;
@@ -3716,6 +4275,10 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** The directories whose contents the snapshot, and so the stream, lacks. */
+          excluded?: ReadonlyArray<string>;
+          /** The paths that were purged from the snapshot, beginning at the sent directory. */
+          purged?: ReadonlyArray<string>;
           /** It is absent if no file lacks anything. */
           incomplete?: {
             count: number;
@@ -3836,6 +4399,10 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** The directories whose contents the snapshot, and so the stream, lacks. */
+          excluded?: ReadonlyArray<string>;
+          /** The paths that were purged from the snapshot, beginning at the sent directory. */
+          purged?: ReadonlyArray<string>;
           /** It is absent if no file lacks anything. */
           incomplete?: {
             count: number;
@@ -3956,6 +4523,10 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** The directories whose contents the snapshot, and so the stream, lacks. */
+          excluded?: ReadonlyArray<string>;
+          /** The paths that were purged from the snapshot, beginning at the sent directory. */
+          purged?: ReadonlyArray<string>;
           /** It is absent if no file lacks anything. */
           incomplete?: {
             count: number;
@@ -4088,7 +4659,7 @@ export interface Operations {
       paths?: ReadonlyArray<string>;
       /** Brings back locks, buckets, versions and permissions as they were, wherever the files go. */
       exact?: boolean;
-      /** Seconds since 1970. The default is the newest point. */
+      /** Seconds since 1970. The default is the newest point, which is refused if it is doubtful. The largest value takes it anyway. */
       at?: number;
       /** A point as `backup-points` names it. */
       point?: string;
@@ -4116,6 +4687,10 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** The directories whose contents the snapshot, and so the stream, lacks. */
+          excluded?: ReadonlyArray<string>;
+          /** The paths that were purged from the snapshot, beginning at the sent directory. */
+          purged?: ReadonlyArray<string>;
           /** It is absent if no file lacks anything. */
           incomplete?: {
             count: number;
@@ -4233,6 +4808,10 @@ export interface Operations {
           since: string | null;
           path: string;
           sent_bytes: number;
+          /** The directories whose contents the snapshot, and so the stream, lacks. */
+          excluded?: ReadonlyArray<string>;
+          /** The paths that were purged from the snapshot, beginning at the sent directory. */
+          purged?: ReadonlyArray<string>;
           /** It is absent if no file lacks anything. */
           incomplete?: {
             count: number;

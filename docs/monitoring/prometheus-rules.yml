@@ -97,6 +97,22 @@ groups:
         annotations:
           summary: 'Pool {{ $labels.pool }} will be full within a day at the present rate.'
           description: 'Delete files or snapshots, or run "ostraka disk add".'
+      - alert: OstrakaFullSoon
+        expr: ostraka_full_in_seconds
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Pool {{ $labels.pool }} will be full in {{ $value | humanizeDuration }} if it keeps growing.'
+          description: 'Run "ostraka du {{ $labels.pool }}" to see what takes the space.'
+      - alert: OstrakaBackupFullSoon
+        expr: ostraka_backup_full_in_seconds
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The destination of backup {{ $labels.backup }} will be full in {{ $value | humanizeDuration }}.'
+          description: 'Make room there, or lower --keep with "ostraka backup set {{ $labels.pool }}".'
       - alert: OstrakaJobFailed
         expr: ostraka_job_state{state="failed"} == 1
         for: 15m
@@ -142,6 +158,13 @@ groups:
         annotations:
           summary: 'Most files of backup {{ $labels.backup }} of pool {{ $labels.pool }} have vanished or changed.'
           description: 'Restore what you miss, run the backup, and then run "ostraka backup confirm".'
+      - alert: OstrakaBackupPointsVanished
+        expr: ostraka_backup_vanished_points > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Something else has removed points of backup {{ $labels.backup }} of pool {{ $labels.pool }}.'
+          description: 'Find out what deletes at its destination, and then run "ostraka backup confirm".'
       - alert: OstrakaBackupFailed
         expr: ostraka_backup_failed == 1
         for: 15m

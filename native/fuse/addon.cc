@@ -4,6 +4,7 @@
 #include <node_api.h>
 #include <uv.h>
 
+#include <cstring>
 #include <memory>
 #include <string>
 #include <utility>
@@ -11,6 +12,7 @@
 
 #include "channel.h"
 #include "jobs.h"
+#include "mountpoint-lock.h"
 
 using ostraka::fuse::Channel;
 using ostraka::fuse::Descriptor;
@@ -320,13 +322,45 @@ napi_value Probe(napi_env env, napi_callback_info info) {
       false);
 }
 
+int changeLock(const std::string& path, const std::string& action) {
+  if (action == "lock") return ostraka::fuse::lockMountpoint(path, true);
+  if (action == "lock-temporarily") return ostraka::fuse::lockMountpoint(path, false);
+  if (action == "unlock") return ostraka::fuse::unlockMountpoint(path, true);
+  if (action == "unlock-temporary") return ostraka::fuse::unlockMountpoint(path, false);
+  return ostraka::fuse::testMountpointLock(path);
+}
+
+// lock(mountpoint, action) -> Promise
+napi_value Lock(napi_env env, napi_callback_info info) {
+  const Arguments arguments(env, info);
+  return runInThread(env, [path = arguments.text(0), action = arguments.text(1)] {
+    ostraka::fuse::Outcome outcome;
+    outcome.error = changeLock(path, action);
+    outcome.message = strerror(outcome.error);
+    return outcome;
+  });
+}
+
+// openParent(mountpoint) -> Promise
+napi_value OpenParent(napi_env env, napi_callback_info info) {
+  const Arguments arguments(env, info);
+  return runInThread(env, [path = arguments.text(0)] {
+    ostraka::fuse::Outcome outcome;
+    outcome.fd = ostraka::fuse::openParentWithoutMounts(path);
+    outcome.error = outcome.fd < 0 ? errno : 0;
+    outcome.message = strerror(outcome.error);
+    return outcome;
+  });
+}
+
 napi_value Init(napi_env env, napi_value exports) {
   const struct {
     const char* name;
     napi_callback function;
-  } all[] = {{"open", Open},     {"flush", Flush},     {"reply", Reply},       {"pause", Pause},
-             {"resume", Resume}, {"close", Close},     {"counters", Counters}, {"notifier", Notifier},
-             {"mount", Mount},   {"unmount", Unmount}, {"cut", Cut},           {"probe", Probe}};
+  } all[] = {{"open", Open},     {"flush", Flush},          {"reply", Reply},       {"pause", Pause},
+             {"resume", Resume}, {"close", Close},          {"counters", Counters}, {"notifier", Notifier},
+             {"mount", Mount},   {"unmount", Unmount},      {"cut", Cut},           {"probe", Probe},
+             {"lock", Lock},     {"openParent", OpenParent}};
   for (const auto& entry : all) {
     napi_value function;
     napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.function, nullptr, &function);

@@ -2,7 +2,7 @@
   "targets": [
     {
       "target_name": "ostraka_fuse",
-      "sources": ["addon.cc", "channel.cc", "device.cc", "jobs.cc", "mount.cc"],
+      "sources": ["addon.cc", "channel.cc", "device.cc", "jobs.cc", "mount.cc", "mountpoint-lock.cc"],
       "cflags_cc": ["-std=c++17", "-O3", "-Wall", "-Wextra", "-fvisibility=hidden"],
       "cflags_cc!": ["-fno-exceptions", "-std=gnu++17", "-std=gnu++20"],
       "libraries": ["-lpthread"]

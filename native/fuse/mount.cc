@@ -128,14 +128,12 @@ Outcome mountByHelper(const MountRequest& request) {
 }
 
 Outcome mountDirect(const MountRequest& request) {
-  struct stat root;
-  if (stat(request.mountpoint.c_str(), &root) < 0) return failed(errno, strerror(errno));
   const bool isNew = request.connection == 0;
   const int fd = !isNew ? request.connection : open("/dev/fuse", O_RDWR | O_CLOEXEC);
   if (fd < 0) return failed(errno == ENOENT ? ENODEV : errno, std::string("cannot open /dev/fuse: ") + strerror(errno));
   char options[256];
   snprintf(options, sizeof options, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", fd,
-           root.st_mode & S_IFMT, geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
+           S_IFDIR, geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
   unsigned long flags = 0;
   if (!request.setId) flags |= MS_NOSUID;
   if (!request.devices) flags |= MS_NODEV;

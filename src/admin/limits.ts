@@ -65,3 +65,15 @@ export const RECORDED_FACTS_MAX = 10_000;
  * the target's.
  */
 export const SNAPSHOT_GAP_MS = 20_000;
+/** The entries that `du` lists. The others are added up. */
+export const SPACE_LIST_MAX = 10_000;
+/** The paths that a search of the snapshots finds. They stay in memory until it ends. */
+export const FOUND_PATHS_MAX = 1000;
+/** The names in a path whose history is asked for. No path of PATH_MAX has more. */
+export const HISTORY_PATH_DEPTH_MAX = 2048;
+
+/**
+ * The search for what the patterns of a backup match. The operator waits for it, and it holds the directories of one
+ * level in memory. A page is matched against every pattern before the event loop gets its turn.
+ */
+export const PATTERN_SEARCH = { names: 200_000, timeMs: 3000, pageRows: 128, examples: 3 } as const;

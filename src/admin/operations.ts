@@ -28,7 +28,9 @@ import { quotaOperations } from './quotas/operations.js';
 import { serviceOperations } from './service/operations.js';
 import { serverOperations } from './service/server.js';
 import { wholeClusterOperations } from './service/whole-cluster.js';
+import { historyOperations } from './snapshots/history.js';
 import { snapshotOperations } from './snapshots/operations.js';
+import { purgeOperations } from './snapshots/purge.js';
 import { ssoOperations } from './sso/operations.js';
 import { targetOperations } from './targets/operations.js';
 import { tokenOperations } from './tokens/operations.js';
@@ -51,6 +53,8 @@ const ALL = [
   ...lockOperations,
   whereOperation,
   ...snapshotOperations,
+  ...historyOperations,
+  ...purgeOperations,
   ...backupOperations,
   ...userOperations,
   ...groupOperations,

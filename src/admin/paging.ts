@@ -7,7 +7,10 @@ import type { Client, AnswerOf, ControlRequest } from './operations.js';
 import type { QuotaReport } from './quotas/operations.js';
 
 type ListVerb = `${'bucket' | 'user' | 'group' | 'role' | 'policy' | 'key' | 'migrate'}-list` | 'quota-usage';
-type TaskVerb = `snapshot-${'list' | 'diff' | 'restore' | 'rollback' | 'rollback-summary' | 'delete'}`;
+type TaskVerb =
+  | `snapshot-${'list' | 'diff' | 'restore' | 'rollback' | 'rollback-summary' | 'delete'}`
+  | `snapshot-${'versions' | 'find' | 'exclusions' | 'purge' | 'purge-summary'}`
+  | 'du';
 
 /** Collects the items of all pages. Each page names the position of the next one, or null. */
 export async function allItems<Position, Item>(

@@ -6,6 +6,8 @@ export const SUBCODES = {
   dataLost: 'data-lost',
   /** EEXIST: a deleted user had this name. */
   nameOfDeletedUser: 'name-of-deleted-user',
+  /** EEXIST: the destination of a new backup holds another pool's files, which this pool has not restored. */
+  notRestored: 'not-restored',
   /** EPROTO: by this machine's clock, the server's certificate is not valid yet, or no longer. */
   outsideValidity: 'certificate-outside-validity',
   /** ENOENT: the path is not in this pool. In a cluster, another partition may have it. */

@@ -66,6 +66,10 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       summary: 'keep, compare and restore earlier states',
       load: () => import('./commands/pools/snapshot.js').then(({ snapshot }) => snapshot),
     },
+    du: {
+      summary: 'show which folders and history take space',
+      load: () => import('./commands/pools/du.js').then(({ du }) => du),
+    },
     quota: {
       summary: 'limit a tree, a bucket or a user',
       load: () => import('./commands/pools/quota.js').then(({ quota }) => quota),

@@ -27,6 +27,7 @@ import { systemClock, type Cancel } from '../base/async/clock.js';
 import { cipherFor } from '../base/crypto/message-cipher.js';
 import { ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../base/errors.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../pool/config/folders.js';
+import { hasScrubTimer } from '../pool/config/units.js';
 import type { Mount } from '../frontend/api/mount.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
 import { checkNoLeadingSlashes } from '../frontend/s3/protocol/leading-slashes.js';
@@ -47,7 +48,7 @@ import { MountSession } from './mount-session.js';
 import { openDaemonPool } from './open-local-pool.js';
 import type { DaemonOptions, HandedOver } from './options.js';
 import { S3Service } from './s3-service.js';
-import { createSchedules, type Schedules } from './schedules.js';
+import { createSchedules, reportGivenWay, type Schedules } from './schedules.js';
 import { withServer } from './server-service.js';
 
 export class Daemon {
@@ -158,11 +159,18 @@ export class Daemon {
       });
     const status = (): Promise<StatusReport> => this.status();
     const mounted = (): Mount | undefined => this.#session.mount;
-    const schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front);
+    const isTimed = (): Promise<boolean> => hasScrubTimer(definition.name, front?.partition);
+    const schedules = createSchedules(
+      { ...environment, pool, log, hasScrubTimer: isTimed },
+      audit,
+      () => s3.settings,
+      front,
+    );
     this.#schedules = schedules;
     const { backups } = schedules;
     const monitoring = new Monitoring({ ...serverOptions, pool, s3, backups, table, control, status, mount: mounted });
     this.#monitoring = monitoring;
+    reportGivenWay(schedules, audit, monitoring.events);
 
     const { operator } = monitoring.web;
     // Each request adds the mount and the S3 server to these, because those two change.
@@ -176,12 +184,15 @@ export class Daemon {
       status,
       operator,
       isServer: definition.server !== undefined,
+      folders,
+      name: definition.name,
       pool,
       store,
       clock: systemClock,
       log,
       scopes: scopeNames(table),
       checkNewDisk,
+      hidesFiles: () => this.#session.hidesFiles(),
     };
     const service = withServer(this.#service(pool, s3, monitoring), {
       folders,
@@ -219,12 +230,7 @@ export class Daemon {
     const isPidOptional = readOnly || this.#session.takesOver;
     await writePid(folders, definition.name).catch(isPidOptional ? ignoreFailure : undefined);
 
-    // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
-    for (const path of new Set([mountpoint, definition.lastMountpoint])) {
-      if (typeof path !== 'string' || this.#session.takesOver) continue;
-      const removed = await cleanStaleMount(path).catch(orElse(0));
-      if (removed > 0) log('info', 'the mount of a dead daemon was removed', { path });
-    }
+    await this.#leaveLastMountpoint();
 
     this.#control = await ControlServer.open(paths.socket, table, control);
     if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreFailure);
@@ -244,6 +250,16 @@ export class Daemon {
     schedules.scheduler.task.start(0);
     await this.#startObjectChanges();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
+  }
+
+  /** A dead daemon's mount keeps programs out of the bare mount point, until the pool is mounted there or elsewhere. */
+  async #leaveLastMountpoint(): Promise<void> {
+    const { mountpoint, definition, log } = this.#options;
+    const path = definition.lastMountpoint;
+    if (mountpoint === undefined || path === null || path === mountpoint || this.#session.takesOver) return;
+    // This process has locked the disks, so the mount is not that of a running daemon.
+    const removed = await cleanStaleMount(path).catch(orElse(0));
+    if (removed > 0) log('info', 'the mount of a dead daemon was removed', { path });
   }
 
   /** These start after the mount, because their changes must reach the kernel's cache (I11). */
@@ -312,9 +328,10 @@ export class Daemon {
     return online.length < diskSet.membership.k;
   }
 
-  /** Names the settings on which the pool's definition and its disks disagreed. */
-  get settingsNotices(): readonly string[] {
-    return this.#pool?.settingsStore.notices ?? [];
+  /** Names the settings on which the pool's definition and its disks disagreed, and files in the bare mount point. */
+  get notices(): readonly string[] {
+    const notices = [...(this.#pool?.settingsStore.notices ?? []), this.#session.strayFilesNotice];
+    return notices.filter((notice) => notice !== undefined);
   }
 
   async status(): Promise<StatusReport> {
@@ -444,7 +461,7 @@ export class Daemon {
     }
     if (this.#stopping !== undefined || this.#closing !== undefined) return;
     this.#handedOver = { connection: undefined, command };
-    await this.#unmount(false).catch((error: unknown) => {
+    await this.#session.unmountForNextDaemon().catch((error: unknown) => {
       this.#handedOver = undefined;
       throw error;
     });
@@ -488,7 +505,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.task.stop()]);
+      await Promise.all([this.#stopObjectChanges(), this.#schedules?.scheduler.stop()]);
       await this.#options.front?.drain();
       // After a handover, and in a cluster, the next daemon is waiting and writes the backup itself.
       if (this.#started && this.#lasting && !this.handsOver && !this.#isPartition) {
@@ -518,6 +535,7 @@ export class Daemon {
     // The FUSE connection ends before umount(2) returns, by seconds on a busy machine. The answer to a stop waits for
     // both.
     await this.#stopping?.catch(ignoreFailure);
+    await this.#session.leaveMountpoint();
     await this.#audit?.close();
     await this.#control?.close();
     // An action that the end of its connection has aborted gets its line only now.

@@ -91,7 +91,7 @@ async function reportReady(daemon: Daemon, { disks, problems, s3 }: StatusReport
   await notifyLauncher({
     ready: {
       readOnlyReason: daemon.readOnlyReason ?? null,
-      messages: [...diskMessages, ...daemon.settingsNotices, ...s3Messages],
+      messages: [...diskMessages, ...daemon.notices, ...s3Messages],
       endpoint: s3?.endpoint ?? undefined,
     },
   });

@@ -17,7 +17,7 @@ export async function runNodeMount(
 
   const summary = `Mounted at ${mountpoint}`;
   await manager?.ready(systemClock, summary);
-  await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: [] } });
+  await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: mount.notices } });
   stops.serves(mount);
   // A request through the mount would wait for a leader, which a restart of this process cannot bring back.
   const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(summary) };

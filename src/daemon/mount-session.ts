@@ -6,17 +6,20 @@
 import { closeSync } from 'node:fs';
 import { systemClock } from '../base/async/clock.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
-import { asOperatingError, ignoreFailure } from '../base/errors.js';
+import { asOperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { probePath } from '../base/native/native-fuse.js';
 import { nativeIo } from '../base/native/native-io.js';
 import type { CachedContent } from '../engine/namespace/files/takeover.js';
 import { mountBy } from '../frontend/bindings.js';
+import { coversFiles, moveCoveredFiles } from '../frontend/fuse/cover-mountpoint.js';
 import { takeOverFuse } from '../frontend/fuse/mount.js';
 import type { MountState } from '../frontend/fuse/session/mount-state.js';
-import { removeWaitingMount } from '../frontend/fuse/stale-mount.js';
+import { endTemporaryLock, lockUntilUnmounted } from '../frontend/fuse/mountpoint-lock.js';
+import type { StrayFiles } from '../frontend/fuse/stray-files.js';
 import type { Mount } from '../frontend/api/mount.js';
 import type { NamespaceOptions } from '../engine/filesystem/options.js';
+import { recordStrayFiles } from '../admin/client/crash-report.js';
 import { controlFiles } from '../admin/monitoring/status/control-files.js';
 import type { Folders } from '../pool/config/folders.js';
 import type { MountOptions } from '../pool/config/mount-options.js';
@@ -56,10 +59,16 @@ export interface MountSessionOptions {
 }
 
 export class MountSession {
+  /** Tells of the files that `mountAt` has found in the bare mount point. */
+  strayFilesNotice: string | undefined;
   readonly #options: MountSessionOptions;
   #mount: Mount | undefined;
   #probing: Promise<number> | undefined;
   #unmounting = false;
+  /** Files could not be moved out of the bare mount point. */
+  #hasLeftFiles = false;
+  /** The pool was unmounted only so that the next daemon can mount it. */
+  #isMountedAgain = false;
   #state: MountState | undefined;
   /** Why the mount state could not be created. */
   #endsBecause: string | undefined;
@@ -99,8 +108,8 @@ export class MountSession {
   }
 
   /**
-   * Maps the mount's shared state, once the pool's log is recovered. An inherited mount that cannot be continued is
-   * removed here, so that `mountAt` creates a new one.
+   * Maps the mount's shared state, once the pool's log is recovered. An inherited mount that cannot be continued loses
+   * its connection here, and `mountAt` replaces it.
    */
   async openState(recovered: RecoveredState): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
     const { folders, definition, log, keys } = this.#options;
@@ -117,9 +126,6 @@ export class MountSession {
     if (this.#takeover !== undefined && !canContinue) {
       // The kernel would show its cached state for a week.
       log('error', 'the mount of the previous daemon cannot be taken over, so the pool is mounted again', { outdated });
-      for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint])) {
-        if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
-      }
       closeSync(this.#takeover.connection);
       this.#takeover = undefined;
       this.#options.mountLost?.();
@@ -175,11 +181,12 @@ export class MountSession {
       ...(this.#state !== undefined && { state: this.#state }),
     };
 
+    const onStrayFiles = mountOptions.nonEmpty ? undefined : (found: StrayFiles) => this.#reportStrayFiles(found);
     const takeover = this.#takeover;
     const state = this.#state;
     let mount: Mount;
     if (takeover === undefined || state === undefined) {
-      mount = await mountBy(binding, options);
+      mount = await mountBy(binding, { ...options, onStrayFiles });
     } else {
       const restore = async (cached: CachedContent): Promise<void> => {
         const restored = new Set(await pool.namespace.takeover.restore(cached));
@@ -196,6 +203,8 @@ export class MountSession {
         takeover.connection,
         failsResent ? { ...takeoverOptions, loseWrite } : takeoverOptions,
       );
+      // A daemon of an earlier release may have mounted the pool over files.
+      if (onStrayFiles !== undefined) await moveCoveredFiles(mount.mountpoint, onStrayFiles);
     }
 
     this.#mount = mount;
@@ -215,6 +224,21 @@ export class MountSession {
     return mount;
   }
 
+  async #reportStrayFiles({ message, areHidden }: StrayFiles): Promise<void> {
+    const { folders, definition, log } = this.#options;
+    log('warn', message);
+    this.strayFilesNotice = message;
+    this.#hasLeftFiles ||= areHidden;
+    await recordStrayFiles(folders, definition, message, log);
+  }
+
+  /** Returns whether the mount covers files, unless the operator has asked for that. */
+  async hidesFiles(): Promise<boolean> {
+    const place = await this.#mount?.place();
+    if (place === undefined || this.#options.mountOptions.nonEmpty) return false;
+    return this.#hasLeftFiles || coversFiles(place);
+  }
+
   /** Tells where the mount table shows the mount, or else from where another program has removed it. */
   async whereabouts(): Promise<{ mountpoint: string | undefined; detachedFrom?: string | undefined }> {
     if (this.#mount === undefined) return { mountpoint: this.takesOver ? this.#options.mountpoint : undefined };
@@ -229,6 +253,28 @@ export class MountSession {
       this.#probing = undefined;
     });
     await this.#probing;
+  }
+
+  /**
+   * Unmounts, and locks the mount point for the next daemon.
+   * @throws OperatingError EBUSY
+   */
+  async unmountForNextDaemon(): Promise<void> {
+    const place = await this.#mount?.place();
+    if (place === undefined) return this.unmount(false, () => []);
+    this.#isMountedAgain = true;
+    const isLocked = await lockUntilUnmounted(place);
+    await this.unmount(false, () => []).catch((error: unknown) => {
+      this.#isMountedAgain = false;
+      throw error;
+    });
+    // Only root can lock a directory below a mount.
+    if (!isLocked) await lockUntilUnmounted(place);
+  }
+
+  /** Ends the temporary lock of the mount point, if the pool has left it for good. */
+  async leaveMountpoint(): Promise<void> {
+    if (this.#mount !== undefined && !this.#isMountedAgain) await endTemporaryLock(this.#mount.mountpoint);
   }
 
   /**

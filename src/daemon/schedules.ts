@@ -3,6 +3,8 @@ import type { Host } from '../admin/api/host.js';
 import { partOf } from '../admin/snapshots/parts.js';
 import type { Task } from '../base/tasks/task.js';
 import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
+import type { EventService } from '../admin/monitoring/alerts/event-service.js';
+import { givenWayText } from '../admin/monitoring/api/budget-text.js';
 import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
 import type { PartitionFront } from '../cluster/node/partition/front.js';
 import { BackupService } from '../copies/backup/backup-service.js';
@@ -22,8 +24,13 @@ interface S3Rules {
   readonly blockPublicAccess?: boolean | undefined;
 }
 
+interface SchedulesOptions extends MigrationOptions {
+  /** Whether systemd starts scrubs too. The simulation has no systemd. */
+  readonly hasScrubTimer?: () => Promise<boolean>;
+}
+
 export function createSchedules(
-  { pool, clock, random, log }: MigrationOptions,
+  { pool, clock, random, log, hasScrubTimer }: SchedulesOptions,
   audit: Pick<AuditLog, 'recordLifecycle'>,
   s3Settings: () => S3Rules | undefined,
   front?: PartitionFront,
@@ -31,6 +38,13 @@ export function createSchedules(
   const { objects, snapshots, tasks, gate } = pool.namespace;
   const dependencies = { pool, clock, random, log };
   const uploadExpiryDays = (): number => (gate.undecided ? 0 : pool.settings.uploadExpiryDays);
+  const scrubs = scrubSchedule({
+    jobs: pool.jobs,
+    clock,
+    settings: () => pool.settings,
+    presetAt: () => pool.settingsStore.scrubPresetAt,
+    hasTimer: hasScrubTimer,
+  });
   const schedules: Schedules = {
     lifecycle: new LifecycleService({
       ...dependencies,
@@ -51,7 +65,7 @@ export function createSchedules(
       gate,
       bases: () => schedules.backups.neededSnapshots(),
     }),
-    scrubs: tasks.group(dependencies).add(scrubSchedule({ jobs: pool.jobs, clock, settings: () => pool.settings })),
+    scrubs: tasks.group(dependencies).add(scrubs),
     backups: new BackupService({
       ...dependencies,
       cluster: front,
@@ -61,4 +75,17 @@ export function createSchedules(
     migrations: new MigrationService(dependencies),
   };
   return schedules;
+}
+
+/** Gives each snapshot that gives way to the budget a line in the audit log, and an event. */
+export function reportGivenWay(
+  { scheduler: { keeper } }: Schedules,
+  audit: Pick<AuditLog, 'recordOwn'>,
+  events: Pick<EventService, 'record'>,
+): void {
+  if (keeper === undefined) return;
+  keeper.onGivenWay = (given) => {
+    audit.recordOwn('snapshot-give-way', { snapshot: given.name, cause: given.cause });
+    events.record({ kind: 'snapshot-gave-way', severity: 'info', message: givenWayText(given) });
+  };
 }

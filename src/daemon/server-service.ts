@@ -222,7 +222,8 @@ class Server implements ServerControl {
   async #setDefaults(): Promise<void> {
     const { folders, pool } = this.dependencies;
     const { scrubIntervalMs, auditBytes } = pool.settingsStore.stored;
-    if (scrubIntervalMs !== undefined) return;
+    const isChosen = scrubIntervalMs !== undefined && pool.settingsStore.scrubPresetAt === undefined;
+    if (isChosen) return;
 
     const defaults: { scrubIntervalMs: number; auditBytes?: number } = { scrubIntervalMs: SCRUB_INTERVAL_MS };
     if (auditBytes === undefined && isOnDisk(folders.state)) {

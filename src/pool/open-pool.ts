@@ -122,6 +122,7 @@ interface MembersDependencies {
   readonly namespace: PoolNamespace;
   readonly offlineDisks: OfflineDisks;
   readonly deadDisks: DeadDisks;
+  readonly awaitSearch: () => Promise<boolean>;
 }
 
 /**
@@ -180,7 +181,15 @@ class PoolOpener {
         blobs: doubtful.size,
       });
     }
-    const settingsStore = await PoolSettings.open({ index, definition, log, firstSettings, caches, changeDefinition });
+    const settingsStore = await PoolSettings.open({
+      index,
+      definition,
+      clock,
+      log,
+      firstSettings,
+      caches,
+      changeDefinition,
+    });
     const settings = settingsStore.effective;
     const lastStop = await takeCleanStop(index, readOnly);
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);
@@ -217,6 +226,7 @@ class PoolOpener {
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log, passes, settings: inForce, epoch: quorum.epoch };
     const deadDisks = await DeadDisks.open({ ...common, namespace, outages, contents, jobs });
+    namespace.unreadable.rebuiltDisks = () => deadDisks.absent;
     const diskErrors = await DiskErrors.open(common);
     const audited = { quorum, lineage: disks.lineage, keySlots, shares: sealing?.shares, backups, deadDisks };
     const metadata = new MetadataAudit({ ...common, ...audited, usage: namespace.activity });
@@ -251,10 +261,11 @@ class PoolOpener {
     // The jobs stop before the services and the namespace do.
     this.#closing.push(() => jobs.stop());
     await jobs.begin();
+    const { services } = wiring;
+    const awaitSearch = async (): Promise<boolean> => services?.awaitSearch() ?? true;
     const members = unwritable
       ? undefined
-      : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks, deadDisks }, sealing);
-    const { services } = wiring;
+      : await this.#openMembers({ quorum, diskSet, index, namespace, offlineDisks, deadDisks, awaitSearch }, sealing);
     if (members !== undefined && services !== undefined) {
       this.#watchDisks({ ...common, namespace, deadDisks, jobs }, members, services);
     }
@@ -307,7 +318,7 @@ class PoolOpener {
   }
 
   async #openMembers(dependencies: MembersDependencies, sealing: Pool['sealing']): Promise<MembershipChanger> {
-    const { quorum, diskSet, index, namespace, offlineDisks, deadDisks } = dependencies;
+    const { quorum, diskSet, index, namespace, offlineDisks, deadDisks, awaitSearch } = dependencies;
     const { environment, log, membershipChanged } = this.#options;
     const { clock, random, makeWitness } = environment;
     const members = new MembershipChanger({
@@ -331,6 +342,8 @@ class PoolOpener {
         await namespace.syncAll();
         return blobsThatNeed(index, clock, diskSet, disk);
       },
+      hasUnreadableData: () => namespace.unreadable.exists(),
+      awaitSearch,
       changed: (membership) => membershipChanged?.(membership, namespace.classes.defined.get()) ?? Promise.resolve(),
       moved: async ({ id }, directory) =>
         environment.changeDefinition?.((definition) => withDirectoryOf(definition, id, directory)),

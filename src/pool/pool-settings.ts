@@ -11,14 +11,18 @@
  *
  * Whenever one value replaces another, the operator gets a notice.
  */
+import type { Clock } from '../base/async/clock.js';
 import { Mutex } from '../base/async/mutex.js';
+import { integer } from '../base/data/schemas.js';
 import { asOperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import type { IndexStore } from '../metadata/index/api/index-store.js';
 import {
   decodeSetting,
   encodeSetting,
+  jsonSetting,
   parseSettingKey,
+  scrubPresetKey,
   SETTING_ROWS_MAX,
   settingKey as rowKey,
   settingRange,
@@ -29,6 +33,7 @@ import { tableRange, TABLES } from '../metadata/index/schema/tables.js';
 import type { PoolDefinition } from './config/pool-definition.js';
 import {
   effectiveSettings,
+  MONTHLY_SCRUB_MS,
   settingKeys,
   type StoredSettings,
   settingsInForce,
@@ -41,6 +46,7 @@ type Revised = NonNullable<PoolDefinition['synced']>;
 export interface PoolSettingsOptions {
   readonly index: IndexStore;
   readonly definition: PoolDefinition;
+  readonly clock: Pick<Clock, 'now'>;
   readonly log: Log;
   /** What a pool gets when it is opened for the first time, unless its definition has other values. */
   readonly firstSettings?: StoredSettings | undefined;
@@ -57,6 +63,8 @@ export class PoolSettings {
   #current: Revised;
   /** The definition's settings as this process last saw them. Any other value there is a later edit. */
   #inDefinition: StoredSettings;
+  /** See `scrubPresetKey`. */
+  #scrubPresetAt: number | undefined;
   readonly #changing = new Mutex();
 
   private constructor(options: PoolSettingsOptions, current: Revised, notices: readonly string[]) {
@@ -71,7 +79,7 @@ export class PoolSettings {
    * writable.
    */
   static async open(options: PoolSettingsOptions): Promise<PoolSettings> {
-    const { index, definition, log, firstSettings } = options;
+    const { index, definition, clock, log, firstSettings } = options;
     const { merged: known, notices } = merge(await readRows(index, log), definition);
     // The root directory is written after the settings, so a crash during the first opening cannot lose them.
     const isNew = firstSettings !== undefined && (await index.scan(tableRange(TABLES.inode, 1))).length === 0;
@@ -80,8 +88,13 @@ export class PoolSettings {
       : known;
     for (const notice of notices) log('warn', notice);
     const settings = new PoolSettings(options, merged, notices);
+    if (isNew && known.settings.scrubIntervalMs === undefined) {
+      settings.#scrubPresetAt = clock.now().seconds;
+    } else if (merged.settings.scrubIntervalMs === MONTHLY_SCRUB_MS) {
+      settings.#scrubPresetAt = await jsonSetting(index, scrubPresetKey(), integer(0));
+    }
     if (index.writable && merged.revision > 0) {
-      await writeRows(index, merged);
+      await writeRows(index, merged, settings.#scrubPresetAt);
       await settings.#remember({});
     }
     return settings;
@@ -90,6 +103,14 @@ export class PoolSettings {
   /** The settings that were set. Some take effect only at the next mount. */
   get stored(): StoredSettings {
     return this.#current.settings;
+  }
+
+  /**
+   * When the pool began with its `scrub-interval`, in seconds since 1970. Undefined once somebody has set that, and in
+   * a pool that began without one.
+   */
+  get scrubPresetAt(): number | undefined {
+    return this.#scrubPresetAt;
   }
 
   /** The settings with this machine's defaults and limits. */
@@ -127,7 +148,9 @@ export class PoolSettings {
     await this.#changing.enqueue(async () => {
       const { index } = this.#options;
       const next = { revision: this.#current.revision + 1, settings: { ...this.stored, ...changed } };
-      await writeRows(index, next);
+      const scrubPresetAt = changed.scrubIntervalMs === undefined ? this.#scrubPresetAt : undefined;
+      await writeRows(index, next, scrubPresetAt);
+      this.#scrubPresetAt = scrubPresetAt;
       this.#current = next;
       await index.durable();
       await this.#remember(changed);
@@ -208,13 +231,20 @@ async function readRows(index: IndexStore, log: Log): Promise<Revised> {
 }
 
 /** Writes the rows that differ, in one transaction. */
-async function writeRows(index: IndexStore, { revision, settings }: Revised): Promise<void> {
+async function writeRows(
+  index: IndexStore,
+  { revision, settings }: Revised,
+  scrubPresetAt: number | undefined,
+): Promise<void> {
   const effective = effectiveSettings(settings);
   const rows = settingKeys
     .filter(({ field }) => settings[field] !== undefined)
     .map((key) => ({ key: rowKey(key.alias ?? key.key), value: encodeSetting(key.format(effective)) }));
   rows.push({ key: settingsRevisionKey(), value: encodeSetting(String(revision)) });
+  if (scrubPresetAt !== undefined) rows.push({ key: scrubPresetKey(), value: encodeSetting(String(scrubPresetAt)) });
   await index.transact(async (tx) => {
+    const isPresetOver = scrubPresetAt === undefined && (await tx.get(scrubPresetKey())) !== undefined;
+    if (isPresetOver) tx.delete(scrubPresetKey());
     for (const { key, value } of rows) {
       if ((await tx.get(key))?.equals(value) !== true) tx.put(key, value);
     }

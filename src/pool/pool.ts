@@ -50,7 +50,7 @@ export interface Pool {
   readonly contents: DiskContents;
   readonly deadDisks: DeadDisks;
   readonly diskErrors: DiskErrors;
-  readonly backups: Pick<BackupJobs, 'take'>;
+  readonly backups: Pick<BackupJobs, 'take' | 'unchanged'>;
   /** Undefined while the pool is read-only. */
   readonly backupSchedule: IndexBackupSchedule | undefined;
   readonly check: CheckJob;

@@ -43,6 +43,14 @@ const PAGES: readonly PageEntry[] = [
   },
 
   {
+    id: 'space',
+    label: 'Space',
+    icon: 'bars',
+    ofPartition: true,
+    load: async () => (await import('./space/page.js')).SpacePage,
+  },
+
+  {
     id: 'backups',
     label: 'Backups',
     icon: 'archive',

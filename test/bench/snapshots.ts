@@ -2,7 +2,7 @@
  * `npm run bench:snapshots` grows a pool, and at each size measures how long it takes to make a snapshot and to list a
  * small change. It talks to the daemon directly, because the start of the command would take longer than the work. At
  * the end it removes a tenth of the files, restores them, and deletes the snapshot. With `--ratios` it compares reads
- * and deletions with those of live files instead.
+ * and deletions with those of live files instead. With `--history` it times the commands that read all snapshots.
  */
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -13,6 +13,7 @@ import { Janitor } from '../support/janitor.js';
 import { rest } from './measure-group.js';
 import { Ostraka } from './subjects/ostraka.js';
 import { buildClient, measure } from './workloads/client.js';
+import { measureHistory } from './workloads/history-queries.js';
 import { measureRatios } from './workloads/snapshot-ratios.js';
 import type { ControlRequest } from '../../src/admin/operations.js';
 import { taskPages } from '../../src/admin/paging.js';
@@ -22,6 +23,7 @@ const { values: options } = parseArgs({
     /** Ascending numbers of files. */
     files: { type: 'string' },
     ratios: { type: 'boolean', default: false },
+    history: { type: 'boolean', default: false },
     rounds: { type: 'string', default: '5' },
     /** Another checkout, which must be built. */
     checkout: { type: 'string' },
@@ -32,6 +34,7 @@ const sizes = (options.files ?? (options.ratios ? '10000' : '10000,1000000')).sp
 const FILES_PER_DIRECTORY = 1000;
 const CHANGED_FILES = 100;
 const ROUNDS = Number(options.rounds);
+const HISTORY_SNAPSHOTS = 60;
 const BIG_MIB = 256;
 const LIMIT_SECONDS = 7200;
 
@@ -114,6 +117,9 @@ try {
   await subject.up();
   await subject.withDaemon(async (daemon) => {
     if (options.ratios) return measureRatios(subject, daemon, { client, files: most, bigMiB: BIG_MIB, rounds: ROUNDS });
+    if (options.history) {
+      return measureHistory(daemon, { folder: subject.folder, client, files: most, snapshots: HISTORY_SNAPSHOTS });
+    }
     for (const [at, files] of sizes.entries()) {
       const from = sizes[at - 1] ?? 0;
       await measure(client, [], LIMIT_SECONDS, [

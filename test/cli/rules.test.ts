@@ -108,7 +108,7 @@ t.test('a failure for one value does not stop the others', async (t) => {
 /** For each command that defines something: the one that changes it, and the options that are no settings of it. */
 const CHANGED_BY: Record<string, readonly [string, ...string[]]> = {
   'alert add': ['alert set'],
-  'backup add': ['backup set', '--backup-key-file', '--unencrypted', '--replace'],
+  'backup add': ['backup set', '--backup-key-file', '--unencrypted', '--replace', '--no-restore'],
   'bucket create': ['bucket set', '--path'],
   'class define': ['class define'],
   'console enable': ['console set'],

@@ -100,5 +100,23 @@ t.test('a backup to a directory', { skip: await lacking() }, async (t) => {
     '--backup-key-file',
     join(root, 'new.key'),
   ]);
-  t.match(again.stderr, /of another pool/);
+  t.notMatch(again.stderr, /of another pool/, 'their files are restored');
+});
+
+t.test('a full check finds and repairs a flipped byte in a directory', { skip: await lacking() }, async (t) => {
+  const pool = await TestPool.create(t, { disks: 3 });
+  const usb = join(pool.root, 'usb');
+  const check = () => pool.ostraka(['backup', 'check', pool.name, 'usb']);
+  await pool.mount();
+  await writeFile(pool.at('thesis'), randomBytes(5_000_000));
+  await pool.ostraka(['backup', 'add', pool.name, 'usb', '--to', usb, '--unencrypted']);
+  await pool.ostraka(['backup', 'run', pool.name, 'usb']);
+  t.notMatch((await check()).stdout, /repaired/i);
+
+  const pack = (await run('find', [join(usb, 'packs'), '-type', 'f', '-size', '+4M'])).stdout.trim();
+  const stored = await readFile(pack);
+  stored.writeUInt8(stored.readUInt8(4_000_000) ^ 1, 4_000_000);
+  await writeFile(pack, stored);
+  t.match((await check()).stdout, /repaired/i);
+  t.notMatch((await check()).stdout, /repaired/i);
 });

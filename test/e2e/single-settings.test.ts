@@ -266,6 +266,11 @@ await t.test('a backup excludes what was named', async (t) => {
   await ostraka('backup restore POOL --from work --into lean');
   t.same(await filesIn('lean'), ['cache', 'cache/CACHEDIR.TAG', 'src', 'src/a']);
 
+  const typedInWork = ['backup', 'set', pool.name, 'work', '--exclude', './src/'];
+  t.match(await pool.ostraka(typedInWork, { cwd: pool.at('work') }), {
+    stdout: /"\*.tmp" matches \/work\/build\/b.tmp, .*\n[^]*"\/work\/src\/" matches \/work\/src\/\n/,
+  });
+
   await ostraka('backup set POOL work --clear-excludes --no-exclude-caches');
   t.has(await ostraka('backup run POOL work'), { is_full: false });
   await ostraka('backup restore POOL --from work --into full');

@@ -426,7 +426,6 @@ export class MemoryNamespace implements Namespace {
   }
 
   /** Keeps no holes: all is data. */
-  readonly full = false;
 
   openForWriting(): boolean {
     return false;

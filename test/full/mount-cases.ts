@@ -45,15 +45,7 @@ const link: Case = {
 
 /** `close` ends the pool, and the others only tell of the state in memory. */
 type NoOperation =
-  | 'close'
-  | 'full'
-  | 'showsOldState'
-  | 'forget'
-  | 'openForWriting'
-  | 'distrustsCache'
-  | 'staleFile'
-  | 'startsNearQuota'
-  | 'contentAtHand';
+  'close' | 'showsOldState' | 'forget' | 'openForWriting' | 'distrustsCache' | 'staleFile' | 'contentAtHand';
 
 export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>, Cases>> = {
   lookup: works(({ namespace, directory }) => namespace.lookup(directory, 'file', root)),

@@ -57,8 +57,8 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a backup run does not verify its copy',
-    file: 'src/copies/backup/backup-run.ts',
-    fixed: 'this.#repaired += await this.#verification.afterRun(',
+    file: 'src/copies/backup/run/verify.ts',
+    fixed: 'run.repairedObjects += await new Verification(site, destination, record).afterRun(',
     broken: 'void (',
     seed: 30,
     action: 'backup run after damage',
@@ -66,7 +66,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a file from a private folder is restored for all to read',
-    file: 'src/copies/backup/restore-planner.ts',
+    file: 'src/copies/backup/restore/restore-planner.ts',
     fixed: 'isExposed: isMoved || barriers.length > 0',
     broken: 'isExposed: isMoved',
     seed: 628,

@@ -14,7 +14,7 @@ import { Keyring } from '../../src/frontend/s3/auth/keyring.js';
 import { accessKeyKey, encodeAccessKey } from '../../src/metadata/index/schema/account-rows.js';
 import { featuresOf, secretKeyKey } from '../../src/metadata/index/schema/pool-rows.js';
 import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
-import { Definitions, type Backup } from '../../src/copies/backup/definitions.js';
+import { Definitions, type Backup } from '../../src/copies/backup/common/definitions.js';
 import type { CheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { shareRisks } from '../../src/pool/secrets/share-risks.js';

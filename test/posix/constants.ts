@@ -84,6 +84,7 @@ export const PROT_WRITE = 2;
 export const MAP_SHARED = 1;
 export const MAP_PRIVATE = 2;
 export const MS_SYNC = 4;
+export const POSIX_FADV_DONTNEED = 4;
 
 export const RWF_APPEND = 16;
 

@@ -29,8 +29,9 @@ async function folder(t: Teardown, name: string): Promise<string> {
   return path;
 }
 
-/** Compiles agent.cc, or another program of this folder. */
+/** Compiles agent.cc, or another program of this folder. OSTRAKA_AGENT names an agent that is compiled already. */
 export async function buildAgent(t: Teardown, name = 'agent'): Promise<string> {
+  if (name === 'agent' && process.env.OSTRAKA_AGENT !== undefined) return process.env.OSTRAKA_AGENT;
   const program = join(await folder(t, name), name);
   const flags = ['-std=c++17', '-O1', '-Wall', '-Wextra', '-Werror'];
   await run('g++', [...flags, '-o', program, join(packageRoot, `test/posix/${name}.cc`)]);

@@ -2,6 +2,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { DAY_SECONDS, KiB, MiB } from '../../src/base/limits.js';
+import { recordBytesOf } from '../../src/data/storage/format/record.js';
 import { backupCopies } from '../../src/engine/durability/recover/index-backup-order.js';
 import { PoolSurvival } from '../../src/admin/monitoring/status/pool-survival.js';
 import type { Rebuild } from '../../src/pool/jobs/dead-disks.js';
@@ -339,7 +340,7 @@ await t.test('a rebuild waits for the repacker, when a write has taken its room'
   const { space } = pool.namespace;
   const roomBytes = pool.storage.roomBytes.bind(pool.storage);
   let isFull = true;
-  pool.storage.roomBytes = () => (isFull && pool.jobs.isActive('heal') ? new Map() : roomBytes());
+  pool.storage.roomBytes = (share) => (isFull && pool.jobs.isActive('heal') ? new Map() : roomBytes(share));
   space.reclaim = async () => {
     isFull = false;
     return true;
@@ -349,26 +350,100 @@ await t.test('a rebuild waits for the repacker, when a write has taken its room'
   t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
 });
 
-await t.test('a rebuild that would fill the pool waits until there is room', async (t) => {
-  const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 0);
-  while ((await scene.within(scene.pool.storage.capacity(true))).usableFreeBytes > 6 * MiB) await scene.write(MiB);
-  const shards = scene.shardsOn(4);
-  t.match((await scene.within(scene.pool.deadDisks.outlook()))?.get(4), [{ lacks: 'room' }]);
-  scene.pull(4);
-  await scene.pass(2);
-  t.match(await scene.rebuildOf(4), {
-    state: 'blocked',
-    reason: /^the other disks lack about .* of room for code 2\+1$/,
-  });
-  t.equal(scene.shardsOn(4), shards);
-  await scene.write();
-  for (const name of [...scene.files.keys()].slice(0, 10)) {
+/** Returns the room for new data on each disk, as a share of its size. */
+async function roomShares(scene: Scene, disks: readonly number[]): Promise<number[]> {
+  await scene.freeBytes();
+  const roomBytes = scene.pool.storage.roomBytes();
+  return disks.map((disk) => (roomBytes.get(disk) ?? 0) / scene.world.medium(disk).capacityBytes);
+}
+
+/** Returns the number of shards that each blob has on the given disks. */
+function shardsPerBlob(scene: Scene, disks: readonly number[]): number[] {
+  return locationsIn(scene.rows, 'b').map(({ shards }) => shards.filter(({ disk }) => disks.includes(disk)).length);
+}
+
+await t.test('a rebuild stops at the headroom, and goes on when there is room', async (t) => {
+  const scene = await Scene.create({ disks: 5, code: { k: 2, m: 2 }, capacityMiB: 16 }, 0);
+  await scene.fill(6 * MiB);
+  const shards = scene.shardsOn(5);
+  scene.pull(5);
+  await scene.pass(3);
+  t.match(await scene.rebuildOf(5), { state: 'blocked', reason: /no room left, apart from the 5 % of each disk/ });
+  t.ok(scene.shardsOn(5) < shards / 2, `${scene.shardsOn(5)} of ${shards} shards are left`);
+  // The log and the index grow by a little.
+  for (const share of await roomShares(scene, [1, 2, 3, 4])) t.ok(share > 0.045, `${share} of a disk is free`);
+  const [lastHeal] = scene.pool.jobs.history('heal');
+  await scene.pass(3);
+  t.equal(scene.pool.jobs.history('heal')[0], lastHeal, 'heal does not run again without more room');
+
+  await scene.write(MiB);
+  for (const name of [...scene.files.keys()].slice(0, 30)) {
     await scene.within(Promise.resolve(scene.pool.namespace.unlink(1, name)));
     scene.files.delete(name);
   }
   await scene.pass(2);
-  t.same(await scene.rebuildOf(4), { state: 'rebuilt' });
+  t.same(await scene.rebuildOf(5), { state: 'rebuilt' });
+  scene.syncHoles();
   t.same(await scene.unreadable(), []);
+});
+
+await t.test('concurrent rebuilds do not overshoot the headroom', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16, rebuildAfterMs: 0 }, 20);
+  const { storage } = scene.pool;
+  await scene.freeBytes();
+  const movable = locationsIn(scene.rows, 'b').filter(({ shards }) => shards.every(({ disk }) => disk !== 4));
+  const recordBytes = recordBytesOf(must(movable[0], 'some blobs avoid the disk').bytes, 2);
+  const roomBytes = must(storage.roomBytes().get(4), 'the disk has room');
+  const headroomShare = (roomBytes - 2.5 * recordBytes) / (16 * MiB);
+  const rebuilds = movable.map((location) => storage.rebuild(location, [0], { targets: [4], headroomShare }));
+  const outcomes = await scene.within(Promise.allSettled(rebuilds));
+  t.ok(movable.length > 4);
+  t.equal(outcomes.filter(({ status }) => status === 'fulfilled').length, 2);
+});
+
+await t.test('blobs without a spare shard go first, and get one shard from the headroom', async (t) => {
+  const scene = await Scene.create({ disks: 6, code: { k: 2, m: 2 }, capacityMiB: 16 }, 0);
+  await scene.fill(6.75 * MiB);
+  const before = shardsPerBlob(scene, [5, 6]);
+  scene.pull(5);
+  scene.pull(6);
+  await scene.pass(4);
+  const after = shardsPerBlob(scene, [5, 6]);
+  t.ok(before.includes(2) && before.includes(1));
+  t.notOk(after.includes(2), 'every blob has a spare shard');
+  const shares = await roomShares(scene, [1, 2, 3, 4]);
+  t.ok(Math.min(...shares) < 0.04, `the headroom was used: ${shares.join()}`);
+  t.ok(
+    after.every((shards, at) => before[at] !== 2 || shards === 1),
+    'none has a second one',
+  );
+  t.match(await scene.rebuildOf(5), { state: 'blocked', reason: /apart from the 5 %/ });
+});
+
+await t.test('the outlook promises only a rebuild that leaves the headroom, and room for other pools', async (t) => {
+  const scene = await Scene.create({ disks: 4, capacityMiB: 16 }, 0);
+  const obstacles = async (shared?: Map<number, string>): Promise<unknown> => {
+    await scene.pass(1);
+    await scene.within(scene.pool.contents.current({ waits: true }));
+    return (await scene.within(scene.pool.deadDisks.outlook(shared)))?.get(4);
+  };
+  const emptyBytes = await scene.freeBytes();
+  const shared = new Map([1, 2, 3, 4].map((disk) => [disk, `file system ${disk}`]));
+  await scene.fill(0.85 * emptyBytes);
+  t.same(await obstacles(shared), []);
+  for (const disk of shared.keys()) {
+    const medium = scene.world.medium(disk);
+    medium.write(medium.create('other-pool'), 'other-pool', 0, [Buffer.alloc(9 * MiB, 1)]);
+  }
+  t.same(await obstacles(), []);
+  t.match(await obstacles(shared), [{ lacks: 'room' }]);
+  for (const disk of shared.keys()) scene.world.medium(disk).unlink('other-pool');
+
+  await scene.fill(0.35 * emptyBytes);
+  t.same(await obstacles(), []);
+  // A quarter of the pool must be free for a quarter of its disks.
+  await scene.fill(0.28 * emptyBytes);
+  t.match(await obstacles(), [{ lacks: 'room', text: /5 % of each disk/ }]);
 });
 
 await t.test('a rebuild stops when the disks fill up meanwhile', async (t) => {

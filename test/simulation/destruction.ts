@@ -176,12 +176,7 @@ export class Destruction {
         .members()
         .flatMap(({ member, disk }) => (member.role === 'data' && !disk ? member.number : []));
       const counted = await pool.contents.current();
-      const damaged = await countDamagedBlobs(
-        pool.namespace.metadataStore,
-        pool.storage,
-        this.world.clockOf(pool),
-        new Set(lost),
-      );
+      const damaged = await countDamagedBlobs(pool.namespace.metadataStore, this.world.clockOf(pool), new Set(lost));
       return reportClasses(pool, { lost, shared: [], counted, damaged });
     };
     return (await this.#within(report())).status;

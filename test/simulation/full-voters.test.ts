@@ -55,3 +55,17 @@ for (const [full, refusal] of [
     t.equal(await within(() => next.namespace.lookup(1, 'other')), undefined);
   });
 }
+
+t.test('a voter whose disk has no room for a whole step of its log stays online', async (t) => {
+  const world = new World({ disks: 3, code: { k: 2, m: 1 }, durability: 'interval' }, 1);
+  await world.create();
+  const pool = await world.start();
+  const fillLog = async (): Promise<void> => {
+    for (let file = 0; file < 100; file++) await writeFile(pool, `file-${file}`, Buffer.alloc(16 * KiB, 'a'));
+    await pool.namespace.syncAll();
+  };
+  // The second failure follows the release of the reserve file.
+  for (const disk of [1, 2, 3]) world.medium(disk).failNext('preallocate', 'ENOSPC', 2, 'quorum/');
+  await t.resolves(world.within(fillLog(), LIMIT_MS, 'the writes'));
+  t.notMatch(world.describe(), 'is offline');
+});

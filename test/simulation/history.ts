@@ -212,6 +212,7 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     withBackups,
     withDedup,
     withDestinations,
+    withPurges,
   ];
   const plain = { seed, shape, clients, steps: mixed, workers: seed % 2 === 0 };
   return additions.reduce<History>((history, add) => add(history), seed % 7 === 5 ? withQuickRebuilds(plain) : plain);
@@ -389,6 +390,23 @@ function withSnapshots(seed: number, steps: readonly Step[]): readonly Step[] {
       each,
     ];
   });
+}
+
+/**
+ * In half of the histories with snapshots and no mirror, excludes directories and purges paths. Some of those come just
+ * before a crash, or a change of disks.
+ */
+function withPurges(history: History): History {
+  const random = seededRandom(Math.imul(history.seed, 0x632be5ab) ^ 0x1b873593);
+  const kinds = new Set(history.steps.map(({ kind }) => kind));
+  if (random.below(2) !== 0 || !kinds.has('snapshots') || kinds.has('replicas')) return history;
+  const steps = history.steps.flatMap((each): readonly Step[] => {
+    if (random.below(each.kind === 'crash' ? 2 : 10) !== 0) return [each];
+    const operation = random.below(2) === 0 ? 'exclude' : 'purge';
+    const afterMs = random.below(random.below(2) === 0 ? 10 : 100);
+    return [{ kind: 'snapshots', operation, seed: random.below(2 ** 31), afterMs }, each];
+  });
+  return { ...history, steps };
 }
 
 /** In every third history, adds operations of an S3 client. Some come just before a crash. */

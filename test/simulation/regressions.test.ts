@@ -120,3 +120,8 @@ void t.test('a leader that was succeeded rebuilds a replica from its working one
 void t.test('a file that was written after the index backup may be lost on a return to it', async (test) => {
   test.equal((await run(historyOf(3947270368))).error?.message, undefined);
 });
+
+// This was a bug in the model. The fault named the replaced disk, so the operator did not replace its successor.
+void t.test('a disk dies after it has replaced another in the same directory', async (test) => {
+  test.equal((await run(historyOf(2756679164))).error?.message, undefined);
+});

@@ -21,6 +21,7 @@ export type Rule =
   | 'I15 claim'
   | 'I17 access'
   | 'I20 only what was named'
+  | 'I21 do no harm'
   | 'repeatable'
   | 'rows'
   | 'names'

@@ -1,7 +1,9 @@
 /**
  * Observes running processes for violations that the final state would not show: where they write in segments (I1), and
- * what their entries record about missing shards (I2). The driver throws its findings after each step.
+ * what their entries record about missing shards (I2). `HarmWatch` adds I21. The driver throws its findings after each
+ * step.
  */
+import type { HarmWatch } from './harm-watch.js';
 import { segmentEpoch } from '../../src/base/data/ids.js';
 import { MiB } from '../../src/base/limits.js';
 import type { DiskOpener } from '../../src/data/disk/identity/disk-opener.js';
@@ -27,8 +29,7 @@ interface Written {
 }
 
 export class Watch {
-  /** What was seen first. */
-  failure: Violation | undefined;
+  #failure: Violation | undefined;
   /** Records and headers, by the path of the segment. */
   readonly #written = new WeakMap<SimulatedMedium, Map<string, Written[]>>();
   /** The process that declared a disk offline or found one full, whatever happened to that disk later. */
@@ -39,8 +40,15 @@ export class Watch {
    */
   readonly #lacked = new Set<string>();
 
+  constructor(readonly harm: HarmWatch) {}
+
+  /** What was seen first. */
+  get failure(): Violation | undefined {
+    return this.#failure ?? this.harm.failure;
+  }
+
   #broken(rule: Rule, message: string): void {
-    this.failure ??= new Violation(rule, message);
+    this.#failure ??= new Violation(rule, message);
   }
 
   /** An opener whose disks tell what is written in segments. */
@@ -62,6 +70,10 @@ export class Watch {
       const segment = parseSegmentName(name);
       if (segment === undefined) return {};
       return {
+        punch: (offset, bytes) => {
+          if (process.pool !== undefined && !process.fenced) this.harm.freeing(segment, offset);
+          return file.punch(offset, bytes);
+        },
         write: (offset, buffers) => {
           const data = Buffer.concat(buffers);
           // What a hole is elsewhere.

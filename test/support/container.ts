@@ -21,6 +21,7 @@ import {
 } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { packageRoot } from '../../src/base/package-root.js';
+import { removeFolder } from './janitor.js';
 import { sleep, until, type Teardown } from './pool.js';
 import { run, type RunResult } from './run.js';
 
@@ -262,7 +263,7 @@ export class Container {
       child.kill('SIGKILL');
     }
     await run('umount', ['-l', this.#root], { mayFail: true });
-    await rm(this.#folder, { recursive: true, force: true, maxRetries: 5 });
+    await removeFolder(this.#folder);
     await removeAllGroups();
   }
 }

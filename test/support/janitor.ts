@@ -106,6 +106,15 @@ export async function forgetJournals(config: string): Promise<void> {
   }
 }
 
+/** Removes a directory that has no mounts below it, but may hold mount points that were left locked. */
+export async function removeFolder(folder: string): Promise<void> {
+  // Retries multiply with the depth of a tree, so a locked directory would hold the first attempt up for a minute.
+  await rm(folder, { recursive: true, force: true }).catch(async () => {
+    await run('find', [folder, '-xdev', '-type', 'd', '-exec', 'chattr', '-f', '-i', '{}', '+'], { mayFail: true });
+    await rm(folder, { recursive: true, force: true, maxRetries: 5 });
+  });
+}
+
 /** Removes everything. A step that fails must not prevent the others. */
 async function clean(folders: readonly string[]): Promise<void> {
   const unmountAll = async (): Promise<void> => {
@@ -135,7 +144,7 @@ async function clean(folders: readonly string[]): Promise<void> {
     }
     await setTimeout(round === 0 ? 0 : 250);
   }
-  for (const folder of folders) await rm(folder, { recursive: true, force: true, maxRetries: 5 }).catch(String);
+  for (const folder of folders) await removeFolder(folder).catch(String);
 }
 
 if (process.argv[1] === program) {

@@ -8,7 +8,7 @@ import { mkdtemp, mkdir, rename, rm, readFile, writeFile, stat, statfs } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { bundlePath, entryPath } from '../../src/base/entry-points.js';
-import { forgetJournals, leaveNothing, pidsOf } from './janitor.js';
+import { forgetJournals, leaveNothing, pidsOf, removeFolder } from './janitor.js';
 import { run, type RunResult } from './run.js';
 
 /** The path of the built `ostraka` command. */
@@ -338,7 +338,7 @@ export class TestPool {
     }
     await forgetJournals(join(this.root, 'config'));
     if (this.#memory !== undefined) await rm(this.#memory, { recursive: true, force: true });
-    await rm(this.root, { recursive: true, force: true, maxRetries: 5 });
+    await removeFolder(this.root);
   }
 }
 

@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
 import { affectedTests, changedSince } from './affected.js';
+import { Guest } from './guest/guest.js';
 import { allRuns, quickTier, recordDurations, shareNumber, shares, type TestRun } from './schedule.js';
 import { isUnavoidable, runTestFile, skipReasons, type Outcome } from './test-file.js';
 
@@ -27,6 +28,8 @@ npm run test:long -- [OPTION..] [NAME..]
   --share N  install what a share of CI needs, and run it; N is a number from 1 to ${SHARES}, or a commit id
   --changed COMMIT
              install for and run the tests of all tiers that cover the changes since COMMIT, the closest first
+  --kernel VERSION
+             run each file in an emulated machine with Debian's Linux 6.1 or 6.12, one at a time
   --list     only print the files and their expected times
   --record   store the times of the files that pass in test/support/durations.json
   --jobs N   run N files at a time (default: two for each core, at most 8)
@@ -39,6 +42,7 @@ const TIMEOUT_SECONDS = 400;
 const LONG_TIMEOUT_SECONDS = 1200;
 /** A slow file may instead take this many times as long as expected. */
 const TIMEOUT_FACTOR = 3;
+const EMULATION_FACTOR = 10;
 /** The full numbers of kills and power cuts do not fit into a share. */
 const SHARE_ENVIRONMENT = { OSTRAKA_KILLS: '12', OSTRAKA_CUTS: '2' };
 
@@ -49,6 +53,7 @@ const { values, positionals } = parseArgs({
     all: { type: 'boolean', default: false },
     share: { type: 'string' },
     changed: { type: 'string' },
+    kernel: { type: 'string' },
     list: { type: 'boolean', default: false },
     record: { type: 'boolean', default: false },
     jobs: { type: 'string' },
@@ -113,12 +118,13 @@ async function select(): Promise<TestRun[]> {
 
 function install(runs: readonly TestRun[]): void {
   const groups = new Set(['test', ...runs.flatMap(({ needs }) => needs)]);
+  if (values.kernel !== undefined) groups.add(`guest-${values.kernel}`);
   if (spawnSync('sh', ['native/setup.sh', ...groups], { cwd: packageRoot, stdio: 'inherit' }).status !== 0) {
     refuse('The set-up has failed.');
   }
 }
 
-function execute({ name, long, seconds }: TestRun): Promise<Outcome> {
+async function execute({ name, long, seconds }: TestRun): Promise<Outcome> {
   const env: NodeJS.ProcessEnv = {
     ...(share !== undefined && SHARE_ENVIRONMENT),
     ...process.env,
@@ -127,7 +133,13 @@ function execute({ name, long, seconds }: TestRun): Promise<Outcome> {
   // Node needs 70 ms at every start to load extra certificates. Only tests in test/long/ download anything.
   if (!name.startsWith('long/')) delete env.NODE_EXTRA_CA_CERTS;
   const timeoutSeconds = Math.max(long ? LONG_TIMEOUT_SECONDS : TIMEOUT_SECONDS, TIMEOUT_FACTOR * seconds);
-  return runTestFile(join(packageRoot, 'dist/test', `${name}.test.js`), env, timeoutSeconds);
+  const path = join(packageRoot, 'dist/test', `${name}.test.js`);
+  if (values.kernel === undefined) return runTestFile(path, env, timeoutSeconds);
+
+  const guest = await Guest.start({ teardown: () => undefined }, { kernel: values.kernel, processors: 1 });
+  const outcome = await runTestFile(path, env, EMULATION_FACTOR * timeoutSeconds, guest);
+  await guest.destroy();
+  return outcome;
 }
 
 /**
@@ -149,7 +161,7 @@ function report(run: TestRun, { passed, seconds, stdout, stderr }: Outcome): boo
 
 async function main(): Promise<void> {
   const runs = await select();
-  const jobs = Number(values.jobs ?? JOBS);
+  const jobs = Number(values.jobs ?? (values.kernel === undefined ? JOBS : 1));
   if (!Number.isInteger(jobs) || jobs < 1) refuse('--jobs needs a positive whole number.');
   if (share !== undefined) {
     print(`Share ${share} of ${SHARES}. To repeat it at this commit: npm test -- --share ${share}`);
@@ -158,7 +170,8 @@ async function main(): Promise<void> {
     for (const run of runs) print(`${label(run)} (${[`${run.seconds} s`, ...run.needs].join(', ')})`);
     return;
   }
-  if (share !== undefined || values.changed !== undefined) install(runs);
+  if (values.record && values.kernel !== undefined) refuse('--record cannot be combined with --kernel.');
+  if (share !== undefined || values.changed !== undefined || values.kernel !== undefined) install(runs);
   const failed: string[] = [];
   const measured = new Map<TestRun, number>();
   const work = async (waiting: TestRun[]): Promise<void> => {

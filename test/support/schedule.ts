@@ -29,10 +29,10 @@ const DURATIONS = 'test/support/durations.json';
 const DEFAULT_SECONDS = { everyday: 3, long: 200 };
 /** With four files at a time, this is just under ten minutes. */
 export const QUICK_SECONDS_MAX = 2350;
-/** With four files at a time, this is about 13 minutes, after some for its programs. All of CI may take 45. */
-export const SHARE_SECONDS_MAX = 3000;
-/** Every share uses the installed package as a user does, and runs the random operator. */
-export const IN_EVERY_SHARE = ['long/journey/journey', 'long/operator/sample'];
+/** With four files at a time, this is about 14 minutes, after some for its programs. All of CI may take 45. */
+export const SHARE_SECONDS_MAX = 3250;
+/** Every share uses the installed package as a user does, runs the random operator, and boots Debian 12's kernel. */
+export const IN_EVERY_SHARE = ['long/journey/journey', 'long/operator/sample', 'long/kernel/coherence'];
 /**
  * Files are also essential if src/README.md names them or if they read golden files. `data/storage/simulated` runs the
  * suite of I1.
@@ -55,6 +55,10 @@ const NEEDS = {
   nfs: /\bganesha\b/,
   install: /^test\/long\/install\//,
   emulation: /\bqemu-aarch64\b/,
+  'guest-6.1': /kernel: '6\.1'/,
+  'guest-6.12': /kernel: '6\.12'/,
+  'device-mapper': /\bdmsetup\b/,
+  'kernel-nfs': /\/nfs-server\.js'/,
   container: /^test\/long\/container\//,
   programs: /\b(bindfs|borg|s3fs|vim)\b/,
 };

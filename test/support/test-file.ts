@@ -22,16 +22,26 @@ const UNSHARE = ['unshare', '--mount', '--propagation', 'slave'];
 const probe = await run('env', [...UNSHARE, 'true'], { mayFail: true });
 const isolation = probe.code === 0 ? UNSHARE : [];
 
-/** A file passes if it exits with 0, prints the plan that ends complete TAP output, and reports no failure. */
-export async function runTestFile(path: string, env: NodeJS.ProcessEnv, timeoutSeconds: number): Promise<Outcome> {
+/**
+ * A file passes if it exits with 0, prints the plan that ends complete TAP output, and reports no failure.
+ * @param machine runs the file instead of this machine
+ */
+export async function runTestFile(
+  path: string,
+  env: NodeJS.ProcessEnv,
+  timeoutSeconds: number,
+  machine: { readonly run: typeof run } = { run },
+): Promise<Outcome> {
   const startMs = performance.now();
   const command = [...isolation, process.execPath, `--import=${withoutHooks}`, path];
-  const { code, signal, stdout, stderr } = await run('env', command, {
-    cwd: packageRoot,
-    env: { ...env, TAP_TIMEOUT: String(timeoutSeconds) },
-    limitMs: (timeoutSeconds + GRACE_SECONDS) * 1000,
-    mayFail: true,
-  }).catch((error: unknown) => ({ code: null, signal: null, stdout: '', stderr: String(error) }));
+  const { code, signal, stdout, stderr } = await machine
+    .run('env', command, {
+      cwd: packageRoot,
+      env: { ...env, TAP_TIMEOUT: String(timeoutSeconds) },
+      limitMs: (timeoutSeconds + GRACE_SECONDS) * 1000,
+      mayFail: true,
+    })
+    .catch((error: unknown) => ({ code: null, signal: null, stdout: '', stderr: String(error) }));
   return {
     passed: code === 0 && /^1\.\.\d+/m.test(stdout) && !/^ *(not ok|Bail out!)/m.test(stdout),
     seconds: (performance.now() - startMs) / 1000,
@@ -58,7 +68,7 @@ const UNAVOIDABLE = [
   // Debian 12 and conda-forge have only etcd 3.4.
   /^OSTRAKA_NEWER_ETCDS is not set$/,
   /knows no immutable files$/,
-  /^other users cannot run this checkout$/,
+  /^other users cannot (run|mount) this checkout$/,
   /^this checkout does not have commit/,
 ];
 

@@ -432,6 +432,7 @@ void define(napi_env env, napi_value exports) {
       method<unmapSharedMemory>("unmapShared"),
       method<exitAtOnce>("exitAtOnce"),
       method<kernelTime>("kernelTime"),
+      method<utcOffset>("utcOffset"),
       method<raiseThreadPriority>("raisePriority"),
       method<restoreThreadPriority>("restorePriority"),
       method<beginCollection>("beginCollection"),

@@ -151,6 +151,15 @@ napi_value kernelTime(const Arguments& args, Environment&) {
   return result;
 }
 
+napi_value utcOffset(const Arguments& args, Environment&) {
+  const auto seconds = static_cast<time_t>(args.integer(0, -(int64_t{1} << 53), int64_t{1} << 53));
+  tm local{};
+  // localtime_r alone would keep the zone of its first call.
+  tzset();
+  const bool isInRange = localtime_r(&seconds, &local) != nullptr;
+  return number(args.env, isInRange ? local.tm_gmtoff : 0);
+}
+
 napi_value isTmpfsDirectory(const Arguments& args, Environment&) { return boolean(args.env, isTmpfs(args.text(0))); }
 
 napi_value becomeIoFlusher(const Arguments& args, Environment&) { return boolean(args.env, setIoFlusher()); }

@@ -21,6 +21,7 @@ napi_value raiseThreadPriority(const Arguments& args, Environment&);
 napi_value restoreThreadPriority(const Arguments& args, Environment&);
 napi_value exitAtOnce(const Arguments& args, Environment&);
 napi_value kernelTime(const Arguments& args, Environment&);
+napi_value utcOffset(const Arguments& args, Environment&);
 napi_value isTmpfsDirectory(const Arguments& args, Environment&);
 napi_value becomeIoFlusher(const Arguments& args, Environment&);
 napi_value sendDatagramTo(const Arguments& args, Environment&);

@@ -25,10 +25,12 @@ import type { Caller } from '../monitoring/audit/caller.js';
 import type { Bucket, ObjectStore, UploadTotals } from '../../engine/namespace/api/object-store.js';
 import type { MovedBuckets } from '../../engine/namespace/api/snapshots.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
+import type { BudgetChange } from '../../pool/jobs/snapshot-budget.js';
 import type { Schedule, ScheduleChange } from '../../pool/jobs/snapshot-schedule.js';
 import type { SnapshotScheduler } from '../../pool/jobs/snapshot-scheduler.js';
 import type { LifecycleService } from '../../pool/lifecycle/lifecycle-service.js';
 import type { MigrationService } from '../../copies/migration/migration-service.js';
+import type { Folders } from '../../pool/config/folders.js';
 import type { Pool } from '../../pool/pool.js';
 import type { TargetService } from '../../copies/targets/target-service.js';
 import type { Tasks } from './paged-task.js';
@@ -115,7 +117,7 @@ export interface WholeCluster extends ReceiverStore {
   receivers(): Promise<{ items: (ReceiverReport & DeliveryReport)[]; missing: Whole.Missing[] }>;
   testReceivers(id: number | undefined): Promise<{ items: (AlertTest & { node: string })[]; missing: Whole.Missing[] }>;
   /** Changes the schedule that new partitions adopt. */
-  changeSchedule(counts: ScheduleChange): Promise<Schedule>;
+  changeSchedule(counts: ScheduleChange, budget?: BudgetChange): Promise<Schedule>;
 }
 
 /** The rest of a cluster, as one partition sees it. */
@@ -145,7 +147,12 @@ export interface Host {
   readonly store: ObjectStore;
   readonly clock: Clock;
   readonly log: Log;
+  readonly folders: Folders;
+  /** The pool's name on this machine. */
+  readonly name: string;
   readonly mount: Mount | undefined;
+  /** Returns whether the mount covers files in its bare directory. */
+  readonly hidesFiles?: () => Promise<boolean>;
   /** Null unless S3 is enabled. */
   readonly server: S3Report | null;
   readonly cluster: RestOfCluster | undefined;

@@ -2,7 +2,7 @@
 import { systemClock } from '../../base/async/clock.js';
 import { storedName } from '../../base/printable.js';
 import { hasOneSpelling, respell } from '../../base/values/spellings.js';
-import { SavedState } from '../../engine/history/snapshots/saved-state.js';
+import { PRESENT, SavedState } from '../../engine/history/snapshots/saved-state.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
 import type { Pool } from '../../pool/pool.js';
@@ -15,7 +15,7 @@ class PathWalk {
 
   /** Without a snapshot, it walks the present files. */
   constructor({ index }: Pool, snapshot?: Snapshot) {
-    this.#state = new SavedState(index, snapshot?.id ?? Infinity, systemClock);
+    this.#state = new SavedState(index, snapshot ?? PRESENT, systemClock);
   }
 
   get exists(): boolean {

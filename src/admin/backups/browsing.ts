@@ -7,15 +7,16 @@ import { Deferred } from '../../base/async/waiting.js';
 import { about, text } from '../../base/data/schemas.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { BackupService } from '../../copies/backup/backup-service.js';
-import type { OpenPoint } from '../../copies/backup/browse/backup-reader.js';
-import { fileReportSchema } from '../../copies/backup/browse/file-report.js';
-import { openDestination } from '../../copies/backup/open-destination.js';
-import { incompleteSchema, pointReportSchema } from '../../copies/backup/results.js';
-import type { Work } from '../../copies/backup/site.js';
-import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import type { OpenPoint } from '../../copies/backup/restore/browse/backup-reader.js';
+import { fileReportSchema } from '../../copies/backup/restore/browse/file-report.js';
+import { openDestination } from '../../copies/backup/destinations/open-destination.js';
+import { incompleteSchema, pointReportSchema } from '../../copies/backup/common/results.js';
+import type { Work } from '../../copies/backup/common/site.js';
+import { kindOf } from '../../copies/backup/destinations/kinds.js';
 import type { ArchiveSource, BackupSelection } from '../../frontend/console/api/archive-source.js';
 import { operation } from '../api/operation.js';
 import { namesOf, path } from './fields.js';
+import { ownBackup } from './own-backup.js';
 
 async function withPoint<T>(
   backups: BackupService,
@@ -23,21 +24,23 @@ async function withPoint<T>(
   work: Work,
   use: (point: OpenPoint) => Promise<T>,
 ): Promise<T> {
-  const { id, random, cluster } = backups.site;
-  const { target, whole, lastState } = await backups.definitions.get(name);
-  if (isSshAddress(target.address)) {
+  const { random, cluster } = backups.site;
+  const backup = await backups.definitions.get(name);
+  const { target, whole, damage } = backup;
+  if (!kindOf(target.address).listsNamesAlone) {
     refuse(
       'ENOTSUP',
       'another pool lists its files only by sending all their data',
       'Look at the snapshots on that machine, or use "ostraka backup ls".',
     );
   }
-  const { BackupReader } = await import('../../copies/backup/browse/backup-reader.js');
+  const { BackupReader } = await import('../../copies/backup/restore/browse/backup-reader.js');
   const partition = whole === undefined ? undefined : (cluster?.partition ?? 0);
   const connect = (address: string) => openDestination({ ...target, address }, { ...work, random });
   const reader = new BackupReader(connect, whole ?? target.address, partition);
   try {
-    return await use(await reader.open({ point, source: id, lastState }));
+    const opened = await reader.open({ point, own: ownBackup(backups.site, backup), damaged: damage?.points });
+    return await use(opened);
   } finally {
     await reader.close();
   }
@@ -48,7 +51,7 @@ export async function openSelection(
   backups: BackupService,
   { backup: name, point, paths }: BackupSelection,
 ): Promise<ArchiveSource> {
-  const { Selection } = await import('../../copies/backup/browse/selection.js');
+  const { Selection } = await import('../../copies/backup/restore/browse/selection.js');
   const closer = new AbortController();
   const close = async (): Promise<void> => {
     closer.abort();
@@ -75,7 +78,7 @@ export const browseOperations = [
     changes: false,
     request: {
       name: text,
-      point: about('A point as `backup-points` names it. The default is the newest of this pool.', v.optional(text)),
+      point: about('A point as `backup-points` names it. The default is as in `backup-restore`.', v.optional(text)),
       path: about('From the top of what was copied. Write a byte that is not UTF-8 as `\\xNN`.', v.optional(path, '/')),
       after: about('The `next` of the page before.', v.optional(v.pipe(text, v.regex(/^([0-9a-f]{2}){0,255}$/)))),
     },
@@ -87,7 +90,7 @@ export const browseOperations = [
     }),
     async run({ backups }, request, { connection }) {
       const names = namesOf(request.path);
-      const { directoryPage } = await import('../../copies/backup/browse/directory-page.js');
+      const { directoryPage } = await import('../../copies/backup/restore/browse/directory-page.js');
       return backups.perform(connection, (work) =>
         withPoint(backups, request, work, async (point) => {
           const page = await directoryPage(point, names, request.after);

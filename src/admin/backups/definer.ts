@@ -3,7 +3,7 @@
  * commands.
  */
 import * as v from 'valibot';
-import type { Definer } from '../../copies/backup/restored-definitions.js';
+import type { Definer } from '../../copies/backup/restore/restored-definitions.js';
 import { text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { formatCode } from '../../base/values/code.js';

@@ -2,15 +2,13 @@
 import * as v from 'valibot';
 import { about, flag, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { ignoreCodes } from '../../base/expected-errors.js';
 import type { Settings } from '../../copies/backup/backup-service.js';
-import { type Excluding, exclusionsOf } from '../../copies/backup/definitions.js';
-import { isAmong, shown, stored } from '../../copies/backup/site.js';
+import { type Excluding, exclusionsOf } from '../../copies/backup/common/definitions.js';
+import { shown, stored } from '../../copies/backup/common/site.js';
 import { checkPatterns, isAnchored, PathMatcher } from '../../engine/namespace/api/exclusions.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
-import type { Host } from '../api/host.js';
 import type { Parsed } from '../api/operation.js';
-import { lookUp } from '../api/paths.js';
+import type { PatternMatches } from './pattern-matches.js';
 
 /** Only a pattern for all names matches it. */
 const ANY_NAME = '\x01'.repeat(20);
@@ -55,13 +53,28 @@ export function checkExclusions(settings: Settings): void {
   }
 }
 
-/** Names the new patterns that probably do not mean what they say. */
-export async function patternWarnings(
-  { pool }: Host,
+function noMatchText({ pattern, is_complete: isComplete }: PatternMatches): string {
+  if (!isComplete) return `"${pattern}" matches nothing in the part of the files that was searched.`;
+  const sentence = `"${pattern}" matches nothing now.`;
+  if (!isAnchored(pattern) || /^!?\*\*\//.test(pattern)) return sentence;
+  return `${sentence} A pattern with a slash begins at the root of the pool, unless it begins with **/.`;
+}
+
+/** Whether a negation names something below a directory that is excluded. */
+function isOverruled(pattern: string, matcher: PathMatcher): boolean {
+  if (!pattern.startsWith('!') || !isAnchored(pattern)) return false;
+  const names = pattern.normalize().slice(1).split('/').filter(Boolean);
+  const firstWild = names.findIndex((name) => /[*?[\\]/.test(name));
+  const above = names.slice(0, firstWild < 0 ? names.length - 1 : firstWild);
+  return matcher.excludes(stored(above), true);
+}
+
+/** Names those of the `added` patterns that probably do not mean what they say. */
+export function patternWarnings(
   settings: Settings,
+  matches: readonly PatternMatches[],
   added: readonly string[] = [],
-): Promise<string[]> {
-  const copied = chosenPaths(settings).map((path) => shown(path).normalize());
+): string[] {
   const matcher = new PathMatcher(settings.exclude ?? []);
   const warnings = added
     .filter((pattern) => /^\s/.test(pattern))
@@ -70,16 +83,12 @@ export async function patternWarnings(
   if (added.length > 0 && excludesAny) {
     warnings.push('the patterns exclude every directory that no "!" names, with all its files. "!*/" names them all.');
   }
-  for (const pattern of added.filter(isAnchored)) {
-    const names = pattern.normalize().replace(/^!/, '').split('/').filter(Boolean);
-    const firstWild = names.findIndex((name) => /[*?[\\]/.test(name));
-    const start = shown(firstWild < 0 ? names : names.slice(0, firstWild));
-    const above = names.slice(0, firstWild < 0 ? names.length - 1 : firstWild);
-    const isCopied = isAmong(start, copied) || copied.some((path) => isAmong(path, [start]));
-    const found = isCopied && (await lookUp(pool, start).catch(ignoreCodes('ENOENT', 'ENOTDIR', 'ENAMETOOLONG')));
-    if (!found) {
-      warnings.push(`"${pattern}" matches nothing now. A pattern with a slash begins at the root of the pool.`);
-    } else if (pattern.startsWith('!') && matcher.excludes(stored(above), true)) {
+  for (const found of matches) {
+    const { pattern, count } = found;
+    if (!added.includes(pattern)) continue;
+    if (count === 0) {
+      warnings.push(noMatchText(found));
+    } else if (isOverruled(pattern, matcher)) {
       warnings.push(`"${pattern}" has no effect, because a directory above it is excluded. Exclude DIR/* instead.`);
     }
   }

@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { type OperatingError, refuse } from '../../base/errors.js';
-import { INCOMPLETE } from '../../copies/backup/results.js';
+import { INCOMPLETE } from '../../copies/backup/common/results.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
-import { credentialsSchema } from '../../copies/backup/definitions.js';
-import { isValidDestination } from '../../copies/backup/open-destination.js';
+import { credentialsSchema } from '../../copies/backup/common/definitions.js';
+import { isValidDestination } from '../../copies/backup/destinations/open-destination.js';
 import { repositoryKeySchema } from '../../copies/backup/repository/api.js';
 import { INCLUDED_PATHS_MAX } from '../../engine/namespace/api/included-paths.js';
 import type { Host } from '../api/host.js';

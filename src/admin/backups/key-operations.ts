@@ -4,7 +4,7 @@ import { must } from '../../base/assert.js';
 import { slotKeySchema } from '../../base/crypto/key-slot-format.js';
 import { about, flag, text } from '../../base/data/schemas.js';
 import { crashOnBug, refuse } from '../../base/errors.js';
-import { refuseSealed } from '../../copies/backup/open-destination.js';
+import { refuseSealed } from '../../copies/backup/destinations/open-destination.js';
 import { operation, scoped } from '../api/operation.js';
 import { directoryScope, keyFile, needWritable } from './fields.js';
 import { type Recovery, recoveryOf, recoverySchema } from './recovery.js';

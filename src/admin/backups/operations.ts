@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { about, count, flag, integer, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { copiesReportSchema } from '../../copies/backup/backup-report.js';
-import { keepSchema } from '../../copies/backup/definitions.js';
-import { pointReportSchema } from '../../copies/backup/results.js';
-import { stored } from '../../copies/backup/site.js';
+import { copiesReportSchema, massChangeSchema } from '../../copies/backup/common/backup-report.js';
+import { keepSchema } from '../../copies/backup/common/definitions.js';
+import { pointReportSchema } from '../../copies/backup/common/results.js';
+import { stored } from '../../copies/backup/common/site.js';
 import { operation, scoped } from '../api/operation.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { browseOperations } from './browsing.js';
@@ -56,17 +56,23 @@ const definitionOperations = [
   }),
   operation({
     name: 'backup-confirm',
-    summary: 'Confirm that most files were meant to vanish or change, so that points and snapshots expire again',
+    summary: 'Accept a change of most files, so that points and snapshots expire again, and vanished points',
     route: 'each',
     access: 'console-or-named',
     changes: true,
     request: { name: text },
-    answer: v.object({ name: text, confirmed: about('False if no such change was waiting.', flag) }),
+    answer: v.object({
+      name: text,
+      confirmed: about('False if no such change was waiting.', flag),
+      mass_change: about('The change of files that is now confirmed.', v.optional(massChangeSchema)),
+    }),
     audit: { fields: ['name'], answer: ['confirmed'] },
     async run(host, { name }, { connection }) {
       const { backups } = host;
       needWritable(host);
-      return { name, confirmed: await backups.perform(connection, (work) => backups.confirm(name, work)) };
+      const { massChange } = await backups.definitions.get(name);
+      const confirmed = await backups.perform(connection, (work) => backups.confirm(name, work));
+      return { name, confirmed, mass_change: massChange?.report };
     },
   }),
   operation({
@@ -82,12 +88,15 @@ const definitionOperations = [
     }),
     async run({ backups }, { name, from }, { connection }) {
       const { target, damage } = await backups.definitions.get(name);
-      const all = await backups.perform(connection, (work) =>
-        backups.withDestination(target, undefined, work, (opened) => opened.points()),
+      const { listPoints } = await import('../../copies/backup/restore/points/list-points.js');
+      const { withDoubts } = await import('../../copies/backup/restore/points/choose-point.js');
+      const { points } = await backups.perform(connection, (work) =>
+        backups.withDestination(target, undefined, work, (opened) => listPoints(opened)),
       );
-      const items = all
-        .slice(from, from + POINTS_MAX)
-        .map((each) => ({ ...each, damaged: damage?.points.includes(each.point) === true }));
+      const all = withDoubts(
+        points.map((each) => ({ ...each, damaged: damage?.points.includes(each.point) === true })),
+      );
+      const items = all.slice(from, from + POINTS_MAX);
       return { items, next: all.length > from + POINTS_MAX ? from + POINTS_MAX : null };
     },
   }),

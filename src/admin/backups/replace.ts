@@ -1,11 +1,11 @@
 /** Decides which settings a backup keeps when a request replaces it and does not name them (I20). */
 import type { Settings } from '../../copies/backup/backup-service.js';
-import type { Backup } from '../../copies/backup/definitions.js';
+import type { Backup } from '../../copies/backup/common/definitions.js';
 import { PARITY_PERCENT } from '../../copies/backup/limits.js';
-import { formatKeep, KEEP_COUNTS } from '../../copies/backup/retention.js';
-import { shown } from '../../copies/backup/site.js';
-import { isSshAddress } from '../../copies/backup/ssh/address.js';
-import { VERIFY_SECONDS } from '../../copies/backup/verification.js';
+import { formatKeep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
+import { shown } from '../../copies/backup/common/site.js';
+import { kindOf } from '../../copies/backup/destinations/kinds.js';
+import { VERIFY_SECONDS } from '../../copies/backup/run/verification.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import { replacementWarnings } from '../api/replacement.js';
 
@@ -61,7 +61,8 @@ export function replacing(old: Backup, wanted: Settings, named: Named): { settin
     decide('--accounts', 'accounts', old.target.address === wanted.target.address);
   }
   if (parity !== undefined && wanted.parityPercent === undefined) {
-    decide(`--parity ${parity}`, 'parityPercent', parity > PARITY_PERCENT && !isSshAddress(wanted.target.address));
+    const { hasParity } = kindOf(wanted.target.address);
+    decide(`--parity ${parity}`, 'parityPercent', hasParity && parity > PARITY_PERCENT);
   }
   if (verifySeconds !== undefined && wanted.verifySeconds === undefined) {
     decide('--verify-every', 'verifySeconds', verifySeconds > 0 && verifySeconds < VERIFY_SECONDS);

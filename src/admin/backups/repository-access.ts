@@ -2,11 +2,10 @@
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
-import { plural } from '../../base/plural.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
-import type { DestinationAccess } from '../../copies/backup/definitions.js';
-import type { Work } from '../../copies/backup/site.js';
-import { repositoryOptions } from '../../copies/backup/repository-destination.js';
+import type { DestinationAccess } from '../../copies/backup/common/definitions.js';
+import type { Work } from '../../copies/backup/common/site.js';
+import { repositoryOptions } from '../../copies/backup/destinations/repository-destination.js';
 import type { RepositoryHeader, RepositoryOptions } from '../../copies/backup/repository/api.js';
 import {
   openRepository,
@@ -65,14 +64,8 @@ export async function examine(
   }
 
   if (header !== undefined || destination.key === undefined) return { warnings, slot: header?.slots.at(-1) };
+  // A wrong key or another repository is refused here.
   const repository = await openRepository(options, destination.key);
-  const points = await repository.points().finally(() => repository.close());
-  const foreign = points.filter(({ source }) => source !== host.backups.site.id).length;
-  if (foreign > 0) {
-    warnings.push(
-      `The address already holds ${plural(foreign, 'point')} of another pool. If this pool replaces that one, ` +
-        'restore first, with "ostraka backup restore". A run copies only what this pool has now.',
-    );
-  }
+  repository.close();
   return { warnings, slot: await readCurrentSlot(options, destination.key) };
 }

@@ -3,10 +3,10 @@ import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { asOperatingError, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
-import type { OpenPart } from '../../copies/backup/choose-parts.js';
-import { normaliseDestination, openDestination } from '../../copies/backup/open-destination.js';
-import type { ReceiveResult } from '../../copies/backup/results.js';
-import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import type { OpenPart } from '../../copies/backup/restore/partitions/choose-parts.js';
+import { normaliseDestination, openDestination } from '../../copies/backup/destinations/open-destination.js';
+import type { ReceiveResult } from '../../copies/backup/common/results.js';
+import { kindOf } from '../../copies/backup/destinations/kinds.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { operation } from '../api/operation.js';
@@ -14,6 +14,7 @@ import { refuseForeignBucket } from '../api/paths.js';
 import { spelledInPool } from '../api/spelled-paths.js';
 import { SECONDS_MAX } from '../limits.js';
 import { definerOf } from './definer.js';
+import { knownDamage, ownBackup } from './own-backup.js';
 import { TransferTask } from './transfer-task.js';
 import {
   address,
@@ -51,7 +52,11 @@ export const restoreOperations = [
         'Brings back locks, buckets, versions and permissions as they were, wherever the files go.',
         v.optional(flag),
       ),
-      at: about('Seconds since 1970. The default is the newest point.', v.optional(integer(0, SECONDS_MAX))),
+      at: about(
+        'Seconds since 1970. The default is the newest point, which is refused if it is doubtful. ' +
+          'The largest value takes it anyway.',
+        v.optional(integer(0, SECONDS_MAX)),
+      ),
       point: about('A point as `backup-points` names it.', v.optional(text)),
       source: about(
         'The start of the id of the pool whose points count. With `name`, the default is this pool.',
@@ -72,12 +77,12 @@ export const restoreOperations = [
 
       const backup = name === undefined ? undefined : await backups.definitions.get(name);
       const access = backup?.target ?? { ...request, address: normaliseDestination(from ?? '') };
-      const usesOwnPoints = backup !== undefined && request.source === undefined;
-      const pointChoice = usesOwnPoints ? { source: backups.site.id, lastState: backup.lastState } : {};
       const named = pathsOf(request);
       const options = {
         ...request,
-        ...pointChoice,
+        at: request.at === SECONDS_MAX ? Infinity : request.at,
+        own: backup && ownBackup(backups.site, backup),
+        damaged: await knownDamage(backups, access),
         into: await spelledInPool(host.pool, namesOf(request.into)),
         ...choosePaths(named),
         named,
@@ -87,8 +92,8 @@ export const restoreOperations = [
       await refuseForeignBucket(host, options.into);
 
       const [{ restore, restoreCluster }, { holdsCluster, pointsOfPart }] = await Promise.all([
-        import('../../copies/backup/restore.js'),
-        import('../../copies/backup/choose-parts.js'),
+        import('../../copies/backup/restore/restore.js'),
+        import('../../copies/backup/restore/partitions/choose-parts.js'),
       ]);
       const { site } = backups;
       return TransferTask.begin(host, connection, async (work) => {
@@ -100,7 +105,8 @@ export const restoreOperations = [
         }
         const openPart: OpenPart = (partition) =>
           openDestination({ address: partAddress(access.address, partition) }, { ...work, random: site.random });
-        if (backup === undefined && isSshAddress(access.address) && (await holdsCluster(openPart))) {
+        const mayHideCluster = backup === undefined && !kindOf(access.address).refusesClusterAddress;
+        if (mayHideCluster && (await holdsCluster(openPart))) {
           return { received: await fromParts((open) => restoreCluster(site, open, 0, options, work)) };
         }
         const received = await backups

@@ -5,16 +5,20 @@ import { isErrno, refuse } from '../../base/errors.js';
 import { ignoreCodes } from '../../base/expected-errors.js';
 import { afterChange } from '../../base/values/change.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
-import { backupReportSchema } from '../../copies/backup/backup-report.js';
+import { backupReportSchema } from '../../copies/backup/common/backup-report.js';
 import type { Settings } from '../../copies/backup/backup-service.js';
-import { type DestinationAccess, keepSchema, type Backup } from '../../copies/backup/definitions.js';
-import { normaliseDestination, destinationsOverlap, refuseSealed } from '../../copies/backup/open-destination.js';
-import { pathWarnings } from '../../copies/backup/path-warnings.js';
+import { type DestinationAccess, keepSchema, type Backup } from '../../copies/backup/common/definitions.js';
+import {
+  normaliseDestination,
+  destinationsOverlap,
+  refuseSealed,
+} from '../../copies/backup/destinations/open-destination.js';
+import { pathWarnings } from '../../copies/backup/run/path-warnings.js';
 import { partAddress } from '../../copies/backup/transfer/part-address.js';
-import { formatKeep, parseKeep, type Keep, KEEP_COUNTS } from '../../copies/backup/retention.js';
-import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import { formatKeep, parseKeep, type Keep, KEEP_COUNTS } from '../../copies/backup/common/retention.js';
+import { type DestinationKind, kindOf, refuseUnused } from '../../copies/backup/destinations/kinds.js';
 import { type RepositoryHeader, repositoryHeaderSchema } from '../../copies/backup/repository/api.js';
-import { shown, type Work } from '../../copies/backup/site.js';
+import { shown, type Work } from '../../copies/backup/common/site.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { choosePaths } from '../../engine/namespace/api/included-paths.js';
 import { NO_SCHEDULE } from '../../pool/jobs/snapshot-schedule.js';
@@ -39,6 +43,8 @@ import {
 } from './fields.js';
 import { reachDirectory } from './directory-place.js';
 import type { DerivedKey } from './key-thread.js';
+import { patternMatches, patternMatchesSchema } from './pattern-matches.js';
+import { predecessorWarnings } from './predecessor.js';
 import { recoveryOf, recoverySchema } from './recovery.js';
 import { droppedPaths, expiryWarnings, replacing } from './replace.js';
 import { checkExclusions, exclusionFields, exclusionsAfter, patternWarnings } from './exclusions.js';
@@ -61,7 +67,6 @@ function keyFrom(
   secret: string | null,
   connection: AbortSignal,
 ): Promise<DerivedKey> {
-  if (isSshAddress(access.address)) refuse('EINVAL', 'only a repository has keys');
   return host.backups.perform(connection, async (work) => {
     const { deriveKey } = await import('./derive-key.js');
     return deriveKey({ header: await headerAt(host, access, work), secret }, work.signal);
@@ -97,16 +102,12 @@ async function directoriesOf(
   return choosePaths(found);
 }
 
-function checkSettings({ pool }: Host, settings: Settings): void {
+function checkSettings({ pool }: Host, kind: DestinationKind, settings: Settings): void {
   const { target, parityPercent } = settings;
   checkTiming(settings);
   checkExclusions(settings);
-  const isMirror = isSshAddress(target.address);
-  if (isMirror && (target.key ?? target.credentials) !== undefined) refuse('EINVAL', 'only a repository has keys');
-  if (isMirror && parityPercent) {
-    refuse('EINVAL', 'only a repository has parity', 'The other pool has its own code and scrubs.');
-  }
-  const disks = isMirror ? [] : pool.diskSet.membership.members.map(({ directory }) => directory);
+  refuseUnused(kind, { secrets: [target.key, target.credentials], parityPercent });
+  const disks = pool.diskSet.membership.members.map(({ directory }) => directory);
   if (disks.some((disk) => disk.startsWith('s3://') && destinationsOverlap(disk, target.address))) {
     refuse('EINVAL', 'a disk of the pool lies at this address');
   }
@@ -118,7 +119,6 @@ async function examineRepository(
   header: RepositoryHeader | undefined,
   work: Work,
 ) {
-  if (isSshAddress(target.address)) return undefined;
   const { examine } = await import('./repository-access.js');
   return examine(host, target, header, work, whole);
 }
@@ -132,16 +132,17 @@ async function twinWarnings({ backups }: Host, { name, target: { key } }: Settin
 
 function define(
   host: Host,
+  kind: DestinationKind,
   settings: Settings,
   header: RepositoryHeader | undefined,
-  replaces: boolean,
+  { replace, refuseUnrestored = false }: { readonly replace: boolean; readonly refuseUnrestored?: boolean | undefined },
   connection: AbortSignal,
 ) {
-  checkSettings(host, settings);
   return host.backups.perform(connection, async (work) => {
-    const examined = await examineRepository(host, settings, header, work);
-    const report = await host.backups.add(settings, header, replaces, work);
-    const warnings = [...(examined?.warnings ?? []), ...(await twinWarnings(host, settings))];
+    const examined = kind.needsKey ? await examineRepository(host, settings, header, work) : undefined;
+    const ofPoints = header === undefined ? await predecessorWarnings(host, settings, refuseUnrestored, work) : [];
+    const report = await host.backups.add(settings, header, replace, work);
+    const warnings = [...(examined?.warnings ?? []), ...ofPoints, ...(await twinWarnings(host, settings))];
     return { ...report, warnings, recovery: recoveryOf(host, settings, examined?.slot) };
   });
 }
@@ -149,6 +150,11 @@ function define(
 const changeGuard = about(
   'If most files vanish or change, nothing earlier expires until `backup-confirm`. A new backup has it.',
   v.optional(flag),
+);
+
+const matches = about(
+  'What each pattern matches now. `backup-set` tells if the request has patterns or paths.',
+  v.optional(v.array(patternMatchesSchema)),
 );
 
 const setFields = {
@@ -181,7 +187,7 @@ function movedTo(
   if (request.address === undefined && request.credentials === undefined) return { target, whole };
   refuseSealed(target);
   const place = normaliseDestination(request.address ?? whole ?? target.address);
-  if (isSshAddress(place) !== isSshAddress(target.address)) {
+  if (kindOf(place) !== kindOf(target.address)) {
     refuse('EINVAL', 'a mirror and a repository cannot take the place of each other', 'Add a new backup.');
   }
   const own = whole === undefined ? place : partAddress(place, cluster?.partition ?? 0);
@@ -296,6 +302,11 @@ export const setUpOperations = [
         v.optional(integer(0)),
       ),
       replace: off,
+      refuseUnrestored: about(
+        "If the destination holds another pool's files, which this pool has not restored, the request fails with the " +
+          'subcode `not-restored`. Otherwise that is a warning.',
+        v.optional(flag),
+      ),
       ...scoped,
     },
     // The other partitions follow partition 0, which has refused a name that exists.
@@ -304,6 +315,7 @@ export const setUpOperations = [
       ...backupReportSchema.entries,
       warnings: v.optional(texts),
       recovery: v.optional(recoverySchema),
+      matches,
     }),
     audit: {
       fields: ['name', 'address', 'path', ...AUDITED_SETTINGS, 'replace'],
@@ -320,11 +332,12 @@ export const setUpOperations = [
         refuse('EINVAL', '"secret" excludes "key" and "header"');
       }
 
+      const kind = kindOf(place.address);
+      refuseUnused(kind, { secrets: [secret, request.header] });
       const { header, key: repositoryKey } =
         secret === undefined ? request : await keyFrom(host, place, secret, connection);
       const ownAddress = partition === undefined ? place.address : partAddress(place.address, partition);
       const destination = { ...place, address: ownAddress, key: repositoryKey };
-      if (header !== undefined && isSshAddress(ownAddress)) refuse('EINVAL', 'only a repository has keys');
       if (header !== undefined && header.id !== destination.key?.store) {
         refuse('EINVAL', 'the key does not belong to the header');
       }
@@ -349,9 +362,11 @@ export const setUpOperations = [
       const { settings, warnings } =
         old === undefined ? { settings: wanted, warnings: [] } : replacing(old, wanted, request);
       const ofPaths = await pathWarnings(backups.site, settings);
-      const ofPatterns = await patternWarnings(host, settings, request.exclude);
-      const answer = await define(host, settings, header, replace, connection);
-      return { ...answer, warnings: [...answer.warnings, ...warnings, ...ofPaths, ...ofPatterns] };
+      checkSettings(host, kind, settings);
+      const found = await patternMatches(backups.site, settings);
+      const answer = await define(host, kind, settings, header, request, connection);
+      const ofPatterns = patternWarnings(settings, found, settings.exclude);
+      return { ...answer, matches: found, warnings: [...answer.warnings, ...warnings, ...ofPaths, ...ofPatterns] };
     },
   }),
   operation({
@@ -362,7 +377,7 @@ export const setUpOperations = [
     changes: true,
     request: setFields,
     route: { definition: 'existing' },
-    answer: v.object({ ...backupReportSchema.entries, warnings: texts }),
+    answer: v.object({ ...backupReportSchema.entries, warnings: texts, matches }),
     audit: {
       fields: ['name', 'address', ...AUDITED_SETTINGS],
     },
@@ -373,22 +388,29 @@ export const setUpOperations = [
       const report = await backups.perform(connection, (work) =>
         backups.edit(request.name, work, async (old) => {
           const settings = await changed(host, old, request);
-          checkSettings(host, settings);
+          const kind = kindOf(settings.target.address);
+          checkSettings(host, kind, settings);
           const dropped = droppedPaths(old, settings);
           if (dropped.length > 0) warnings.push(`the new paths take the place of ${dropped.join(', ')}.`);
           if (request.paths !== undefined) warnings.push(...(await pathWarnings(backups.site, settings)));
-          warnings.push(...(await patternWarnings(host, settings, request.exclude)));
           warnings.push(...expiryWarnings(old, settings));
           if (settings.target === old.target) return settings;
-          const examined = await examineRepository(host, settings, undefined, work);
+          const examined = kind.needsKey ? await examineRepository(host, settings, undefined, work) : undefined;
           warnings.push(...(examined?.warnings ?? []));
+          warnings.push(...(await predecessorWarnings(host, settings, false, work)));
           return settings;
         }),
       );
       if (request.address !== undefined && report.last_good === null) {
         warnings.push('the new address has no current copy until the next run.');
       }
-      return { ...report, warnings };
+      if ((request.exclude ?? request.paths) === undefined) return { ...report, warnings };
+
+      const backup = await backups.definitions.get(request.name);
+      const found = await patternMatches(backups.site, backup);
+      // Other paths can leave an earlier pattern without a match.
+      warnings.push(...patternWarnings(backup, found, request.paths === undefined ? request.exclude : backup.exclude));
+      return { ...report, warnings, matches: found };
     },
   }),
 ];

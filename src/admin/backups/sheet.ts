@@ -2,7 +2,7 @@
 import { printable, shellWord } from '../../base/printable.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
-import { isSshAddress } from '../../copies/backup/ssh/address.js';
+import { kindOf } from '../../copies/backup/destinations/kinds.js';
 import type { Recovery } from './recovery.js';
 
 const KEY_FILE = 'backup.key';
@@ -17,7 +17,7 @@ function preparation({ address, variables }: Recovery): string[] {
   if (isDirectoryAddress(address)) {
     return ["# Mount the backup's disk. If it has another mount point now, change the path after --from."];
   }
-  if (isSshAddress(address)) {
+  if (kindOf(address).name === 'mirror') {
     return ['# Set up ~/.ssh, so that ssh reaches the other machine without a question or a password.'];
   }
 

@@ -5,7 +5,7 @@ import { refuse } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import { afterChange } from '../../base/values/change.js';
 import type { Settings } from '../../copies/backup/backup-service.js';
-import { timeOfDaySchema } from '../../copies/backup/definitions.js';
+import { timeOfDaySchema } from '../../copies/backup/common/definitions.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import type { Parsed } from '../api/operation.js';
 

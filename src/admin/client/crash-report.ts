@@ -54,24 +54,15 @@ export async function recordServiceFailure(
 }
 
 /**
- * Records that the service mounts its pool over files. The daemon delivers the event once it runs. A start that fails
- * is repeated, so there is at most one such event a day.
+ * Records that files were found in the bare mount point. The daemon delivers the event once it runs. A start that fails
+ * is repeated, so the same message is recorded at most once a day.
  */
-export async function recordHiddenFiles(
-  folders: Folders,
-  pool: PoolIdentity,
-  mountpoint: string,
-  log: Log,
-): Promise<void> {
-  const message =
-    `Files were written to ${mountpoint} while the pool was not mounted. They are not in the pool, and its mount ` +
-    'hides them. Stop the service, and move them away.';
-  log('warn', message);
+export async function recordStrayFiles(folders: Folders, pool: PoolIdentity, message: string, log: Log): Promise<void> {
   const store = await EventStore.open(folders, pool, log);
   if (store === undefined) return;
   const now = systemClock.now().seconds;
   const latest = store.state.events.findLast(({ kind }) => kind === 'files-hidden');
-  const isRecorded = latest !== undefined && Math.abs(now - latest.time) < DAY_SECONDS;
+  const isRecorded = latest?.message === message && Math.abs(now - latest.time) < DAY_SECONDS;
   if (!isRecorded) addEvent(store.state, now, { kind: 'files-hidden', severity: 'warning', message });
   await store.close();
 }

@@ -11,6 +11,7 @@ import { ignoreAbsent } from '../../base/expected-errors.js';
 import { nodeNotRunning } from '../../pool/config/cluster-settings.js';
 import type { Folders } from '../../pool/config/folders.js';
 import type { PoolDefinition } from '../../pool/config/pool-definition.js';
+import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { SERVED_BACKUP } from '../../pool/process/launch.js';
@@ -224,8 +225,9 @@ async function isStale(mountpoint: string): Promise<boolean> {
  * runs.
  */
 export async function cleanDeadMount({ lastMountpoint }: PoolDefinition): Promise<boolean> {
-  if (lastMountpoint === null || !(await isStale(lastMountpoint))) return false;
-  const cleaned = await cleanStaleMount(lastMountpoint);
+  if (lastMountpoint === null) return false;
+  const cleaned = (await isStale(lastMountpoint)) ? await cleanStaleMount(lastMountpoint) : 0;
+  await endTemporaryLock(lastMountpoint);
   return cleaned > 0;
 }
 

@@ -6,18 +6,20 @@
 import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { shellWord } from '../../base/printable.js';
-import type { BackupReport } from '../../copies/backup/backup-report.js';
-import { massChangeText } from '../../copies/backup/damage-text.js';
+import type { BackupReport } from '../../copies/backup/common/backup-report.js';
+import { massChangeText } from '../../copies/backup/common/damage-text.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
+import { budgetWarning } from '../monitoring/api/budget-text.js';
 import { backupWarnings, overdueText, spanText, copiedText, runsText } from '../monitoring/api/copies-text.js';
 import type { DeliveryReport, ReceiverReport } from '../monitoring/api/event-report.js';
 import type { StatusReport } from '../monitoring/api/status-report.js';
 import { survivalSentence } from '../monitoring/api/survival-text.js';
 import type { ClusterProblem } from '../monitoring/api/whole-cluster.js';
 import { SCRUB_OVERDUE_SECONDS } from '../monitoring/events/limits.js';
+import { DEFAULT_BUDGET } from '../../pool/jobs/snapshot-budget.js';
 import { activePeriods, type Period } from '../../pool/jobs/snapshot-schedule.js';
 import type { BootState } from '../../pool/config/units.js';
-import type { Obstacle } from '../../pool/members/rebuild-obstacles.js';
+import { HEADROOM_TEXT, type Obstacle } from '../../pool/members/rebuild-obstacles.js';
 import type { Point } from './report.js';
 import type { Threat } from './threats.js';
 
@@ -31,8 +33,12 @@ export interface Evidence {
   readonly rebuildAfterSeconds: number;
   /** What would keep each disk from being rebuilt on the others, by its number. Undefined if that is not known yet. */
   readonly rebuildObstacles: ReadonlyMap<number, readonly Obstacle[]> | undefined;
+  /** The other pools of this machine that share a file system with a disk. The obstacles allow for them. */
+  readonly neighbours?: readonly string[];
   /** When the snapshots of the schedule were taken, oldest first. */
   readonly scheduled: readonly number[];
+  /** When the schedule last skipped a snapshot, because nothing had changed since its newest. */
+  readonly skippedAt?: number | undefined;
   readonly scheduleFailure: string | undefined;
   /** A text says why they cannot be read. */
   readonly receivers: readonly (ReceiverReport & DeliveryReport)[] | string;
@@ -44,6 +50,14 @@ export interface Evidence {
   readonly cluster?: { readonly name: string; readonly problems: readonly ClusterProblem[] } | undefined;
   /** Undefined if the pool's units and fstab do not decide what starts it. */
   readonly boot?: BootState | undefined;
+  /** False if the mount runs on a kernel that is older than all tested ones. */
+  readonly isKernelTested?: boolean | undefined;
+  /** Whether the directory below the mount is immutable and empty. Undefined without a mount, or without root. */
+  readonly isMountpointLocked?: boolean | undefined;
+  /** The directories to which files from the bare mount point were moved. */
+  readonly strayFolders?: readonly string[];
+  /** Whether files are still in the bare mount point. */
+  readonly hidesFiles?: boolean | undefined;
   /** The addresses of the backups that are on other machines. */
   readonly elsewhere: ReadonlySet<string>;
   /** Says of some backups, by their names, what is wrong with their key files. */
@@ -111,11 +125,20 @@ function redundancy({ status, now, fleeting, cluster }: Evidence): Verdict {
   return open('none', `${sentence} It needs parity, and a device of its own for each disk.`, `status ${pool}`, 'disks');
 }
 
+/** Returns a sentence with a space before it, or nothing for a pool that has its file systems to itself. */
+function neighboursText(neighbours: readonly string[]): string {
+  if (neighbours.length === 0) return '';
+  const names = neighbours.map((name) => `"${name}"`).join(', ');
+  const others = `the other ${neighbours.length === 1 ? 'pool' : 'pools'} ${names}`;
+  return ` This counts all data on the file systems that are shared with ${others}.`;
+}
+
 function rebuild({
   status: { pool, code, classes },
   cluster,
   rebuildAfterSeconds,
   rebuildObstacles,
+  neighbours = [],
 }: Evidence): Verdict | undefined {
   // Without parity nothing can be rebuilt, which the point `redundancy` says.
   if ((classes ?? [{ code }]).every((each) => each.code.endsWith('+0'))) return undefined;
@@ -133,8 +156,11 @@ function rebuild({
     const which = [...rebuildObstacles.values()].every(({ length }) => length > 0)
       ? 'A dead disk'
       : `If disk ${first.disk} died, it`;
+    const lacksRoom = first.lacks === 'room';
+    const outcome = lacksRoom ? 'so the pool would be nearly full or short of redundancy until you replace it' : risk;
+    const counted = lacksRoom ? neighboursText(neighbours) : '';
     const message =
-      `${which} could not be rebuilt on the others, ${risk}: ${first.text}. ` +
+      `${which} could not be rebuilt on the others, ${outcome}: ${first.text}.${counted} ` +
       'Dismiss this if you keep a spare disk at hand.';
     if (cluster !== undefined) return open(cause, `${message} Otherwise add a host or a store.`);
     return open(cause, message, `disk add ${pool} DIR`, 'disks');
@@ -144,8 +170,8 @@ function rebuild({
     return open('off', `A dead disk is not rebuilt automatically, ${risk}.`, `settings ${pool} rebuild-after=1h`);
   }
   return covered(
-    'The other disks have the room to rebuild any one disk, ' +
-      `and begin when it has been dead for ${spanText(rebuildAfterSeconds)}.`,
+    `The other disks have the room to rebuild any one disk and keep ${HEADROOM_TEXT} free. ` +
+      `They begin when it has been dead for ${spanText(rebuildAfterSeconds)}.${neighboursText(neighbours)}`,
   );
 }
 
@@ -183,7 +209,9 @@ function scrub({ status: { pool }, now, scrubs, scrubIntervalSeconds, boot }: Ev
   );
 }
 
-function snapshots({ status: { pool, snapshots: state }, now, scheduled, scheduleFailure }: Evidence): Verdict {
+function snapshots(evidence: Evidence): Verdict {
+  const { status, now, scheduled, skippedAt, scheduleFailure } = evidence;
+  const { pool, snapshots: state } = status;
   const [shortest] = state?.schedule ? activePeriods(state.schedule) : [];
   const last = scheduled.at(-1);
   if (shortest === undefined) {
@@ -191,11 +219,12 @@ function snapshots({ status: { pool, snapshots: state }, now, scheduled, schedul
     return open('none', message, `snapshot schedule ${pool} ${SUGGESTED_SCHEDULE.join(' ')}`, 'snapshot-schedule');
   }
 
+  const idle = skippedAt === undefined ? '' : `, and found the pool unchanged ${spanText(now - skippedAt)} ago`;
   const age =
     last === undefined
       ? 'The schedule has taken no snapshot yet.'
-      : `The schedule took its last snapshot ${spanText(now - last)} ago.`;
-  const isLate = last === undefined || now - last > 2 * PERIOD_DAYS[shortest] * DAY_SECONDS;
+      : `The schedule took its last snapshot ${spanText(now - last)} ago${idle}.`;
+  const isLate = last === undefined || now - (skippedAt ?? last) > 2 * PERIOD_DAYS[shortest] * DAY_SECONDS;
   if (isLate || scheduleFailure !== undefined) {
     const message = scheduleFailure === undefined ? age : `${age} It fails: ${scheduleFailure}.`;
     return open(`late ${last}`, message, `tasks ${pool}`);
@@ -208,6 +237,18 @@ function snapshots({ status: { pool, snapshots: state }, now, scheduled, schedul
   return open(shortest, message, `snapshot schedule ${pool} --daily 30`, 'snapshot-schedule');
 }
 
+function budget({ status }: Evidence): Verdict | undefined {
+  const { pool, snapshots: state } = status;
+  if (!state?.schedule || state.budget === undefined) return undefined;
+  if (state.budget === null) {
+    const message = 'The snapshot schedule has no budget, so its snapshots can fill the pool until writes fail.';
+    const options = `--max-history ${DEFAULT_BUDGET.max_history} --min-free ${DEFAULT_BUDGET.min_free}`;
+    return open('none', message, `snapshot schedule ${pool} ${options}`, 'snapshot-schedule');
+  }
+  const warning = state.budget.state === 'exceeded' ? budgetWarning(status) : undefined;
+  return warning === undefined ? undefined : open('exceeded', warning, `du ${pool}`);
+}
+
 function history({ status: { pool, snapshots: state }, now, scheduled: [first] }: Evidence): Verdict {
   const schedule = state?.schedule;
   // The first snapshot of the present period may be only a moment old.
@@ -215,7 +256,7 @@ function history({ status: { pool, snapshots: state }, now, scheduled: [first] }
   if (first !== undefined && Math.max(0, ...spans) >= HISTORY_DAYS_MIN) {
     return covered(
       'No client can change a snapshot. ' +
-        `The schedule keeps them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
+        `The schedule's counts keep them for at least two weeks, and its oldest is ${spanText(now - first)} old.`,
     );
   }
   const message = 'The pool keeps no snapshots for two weeks, so a client that encrypts files may be noticed too late.';
@@ -234,7 +275,12 @@ function intruder({ status: { backups } }: Evidence): Verdict | undefined {
 function massChange({ status: { pool } }: Evidence, backup: BackupReport): Verdict | undefined {
   const message = massChangeText(backup, pool);
   if (message === undefined) return undefined;
-  return open(String(backup.mass_change?.at), message, `backup list ${pool} ${backup.name}`, 'backups');
+  return open(
+    String(backup.mass_change?.further?.at(-1)?.at ?? backup.mass_change?.at),
+    message,
+    `backup list ${pool} ${backup.name}`,
+    'backups',
+  );
 }
 
 function addBackup(pool: string): string {
@@ -267,7 +313,11 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
   if (flaw !== undefined) return open(backup.target, `Backup "${name}" ${flaw}.`, addBackup(pool), 'backup-add');
   if (warnings !== '') {
     return open(
-      JSON.stringify([backup.damage?.points, backup.risks]),
+      JSON.stringify([
+        backup.damage?.points,
+        backup.risks,
+        ...(backup.vanished_points ? [backup.vanished_points] : []),
+      ]),
       warnings,
       `backup check ${pool} ${name}`,
       'backups',
@@ -281,7 +331,9 @@ function backupState({ status: { pool }, now, fleeting }: Evidence, backup: Back
   if (backup.overdue) return open(`overdue ${good.at}`, overdueText(backup, now), run, 'backups');
 
   const age = `Backup "${name}" has a good copy of ${copiedText(backup)} that is ${spanText(now - good.at)} old`;
-  if (every !== null || backup.away_seconds !== undefined) return covered(`${age}, and runs ${runsText(backup)}.`);
+  const idle = backup.unchanged_at === undefined ? '' : ' Runs are skipped while nothing changes.';
+  const isRegular = every !== null || backup.away_seconds !== undefined;
+  if (isRegular) return covered(`${age}, and runs ${runsText(backup)}.${idle}`);
   // The point returns when the operator has forgotten the backup for a month.
   const isOld = now - good.at > PERIOD_DAYS.monthly * DAY_SECONDS;
   return open(isOld ? `manual ${good.at}` : 'manual', `${age}, but runs only on request.`, run, 'backups');
@@ -380,6 +432,33 @@ function startAtBoot({ status: { pool, state, mountpoint }, boot }: Evidence): V
   return open('none', message, `systemd install ${pool} ${place} --enable`);
 }
 
+function kernel({ status, isKernelTested }: Evidence): Verdict | undefined {
+  const message =
+    'This kernel is older than Linux 6.1, the oldest that Ostraka is tested on. A new mount therefore works without ' +
+    "the kernel's write-back cache, which makes small writes slower. Upgrade the kernel, or dismiss this.";
+  return isKernelTested === false ? open(status.front_end?.kernel_protocol ?? '', message) : undefined;
+}
+
+function mountpointLock({ status: { pool, mountpoint }, boot, isMountpointLocked }: Evidence): Verdict | undefined {
+  if (!mountpoint || boot?.startsPool !== true || isMountpointLocked !== false) return undefined;
+  const message =
+    `The directory ${mountpoint} is not locked, so files that programs write there before the pool is mounted ` +
+    'go to the system disk. If /etc/fstab mounts the pool, unmount it and mount it again instead of the command.';
+  return open(mountpoint, message, `systemd install ${pool} ${shellWord(mountpoint)}`);
+}
+
+function strayFiles({ strayFolders = [], hidesFiles, status }: Evidence): Verdict | undefined {
+  if (hidesFiles === true) {
+    const found = `The mount hides files that were written to ${status.mountpoint ?? '?'} itself, outside the pool.`;
+    return open('hidden', `${found} Unmount the pool, and move them away.`);
+  }
+  const named = strayFolders.slice(0, NAMED_PATHS_MAX).join(', ');
+  const message =
+    `Files that were written while the pool was not mounted are in ${named}, outside the pool. ` +
+    'Copy what you need, and remove them.';
+  return strayFolders.length > 0 ? open(strayFolders.join('\n'), message) : undefined;
+}
+
 export function examine(evidence: Evidence): Finding[] {
   const backups = evidence.status.backups ?? [];
   const findings: Finding[] = [];
@@ -393,6 +472,7 @@ export function examine(evidence: Evidence): Finding[] {
   add('disk', 'scrub', scrub(evidence));
 
   add('deletion', 'snapshots', snapshots(evidence));
+  add('deletion', 'snapshot-budget', budget(evidence));
   add('ransomware', 'history', history(evidence));
   add('ransomware', 'intruder', intruder(evidence));
   for (const backup of backups) add('ransomware', `mass-change:${backup.name}`, massChange(evidence, backup));
@@ -413,5 +493,8 @@ export function examine(evidence: Evidence): Finding[] {
   add('silence', 'alerts', alerts(evidence));
   add('silence', 'running', running(evidence));
   add('silence', 'boot', startAtBoot(evidence));
+  add('silence', 'kernel', kernel(evidence));
+  add('silence', 'mountpoint', mountpointLock(evidence));
+  add('silence', 'stray-files', strayFiles(evidence));
   return findings;
 }

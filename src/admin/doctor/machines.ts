@@ -5,7 +5,7 @@ import { resultWithin } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { ownAddresses } from '../../base/net/own-addresses.js';
 import { withoutBrackets } from '../../base/net/proxies.js';
-import type { Backup } from '../../copies/backup/definitions.js';
+import type { Backup } from '../../copies/backup/common/definitions.js';
 import { isSshAddress, parseSshAddress } from '../../copies/backup/ssh/address.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';

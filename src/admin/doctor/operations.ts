@@ -3,11 +3,13 @@ import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, type OperatingError, orElse, refuse } from '../../base/errors.js';
-import type { Backup } from '../../copies/backup/definitions.js';
+import type { Backup } from '../../copies/backup/common/definitions.js';
 import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
 import { digestOf } from '../../frontend/console/api/secrets.js';
+import { isMountpointLocked } from '../../frontend/fuse/mountpoint-lock.js';
+import { findStrayFolders } from '../../frontend/fuse/stray-files.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { dismissedKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
 import { clusterOfPartition } from '../../pool/config/partition-name.js';
@@ -19,6 +21,7 @@ import { fleetingDirectories } from '../disks/bare-directories.js';
 import type { Evidence, Finding } from './examine.js';
 import { keyFileFlaw } from './key-files.js';
 import { isOnOtherMachine } from './machines.js';
+import { findNeighbours } from './neighbours.js';
 import { doctorReport, doctorReportSchema, type DoctorReport, type Point } from './report.js';
 import { excludedEverywhere, uncoveredPaths } from './uncovered.js';
 
@@ -70,6 +73,19 @@ async function backupEvidence(
   return { elsewhere, keyFileFlaws, uncovered: await uncoveredPaths(host.backups.site, backups).catch(ignoreFailure) };
 }
 
+async function mountEvidence(
+  { mount, hidesFiles }: Host,
+  { mountpoint }: StatusReport,
+): Promise<Pick<Evidence, 'isKernelTested' | 'isMountpointLocked' | 'strayFolders' | 'hidesFiles'>> {
+  if (mount === undefined || mountpoint === null) return {};
+  return {
+    isKernelTested: mount.connection().isKernelTested,
+    isMountpointLocked: await isMountpointLocked(mountpoint),
+    strayFolders: await findStrayFolders(mountpoint),
+    hidesFiles: await hidesFiles?.(),
+  };
+}
+
 async function findings(host: Host): Promise<Finding[]> {
   const { pool, clock, backups, events, scheduler } = host;
   const status = await host.status();
@@ -84,6 +100,9 @@ async function findings(host: Host): Promise<Finding[]> {
     if (isEncrypted) backupKeys.set(name, key?.slot === undefined ? address : slotFingerprint(key.slot));
   }
 
+  const { poolId, members } = pool.diskSet.membership;
+  const neighbours = await findNeighbours(host.folders, poolId, members);
+
   const { examine } = await import('./examine.js');
   return examine({
     status,
@@ -91,8 +110,10 @@ async function findings(host: Host): Promise<Finding[]> {
     scrubs: pool.jobs.history('scrub'),
     scrubIntervalSeconds: pool.settings.scrubIntervalMs / 1000,
     rebuildAfterSeconds: pool.settings.rebuildAfterMs / 1000,
-    rebuildObstacles: await pool.deadDisks.outlook(),
+    rebuildObstacles: await pool.deadDisks.outlook(neighbours.sharedDisks),
+    neighbours: neighbours.pools,
     scheduled: pool.namespace.snapshots.all().flatMap(({ scheduled, created }) => (scheduled ? created.seconds : [])),
+    skippedAt: await scheduler.skippedAt(),
     scheduleFailure: scheduler.task.failure?.message,
     receivers: await events.receivers().catch((thrown: unknown) => asOperatingError(thrown).message),
     poolKeys: pool.keySlots?.list.slots.map(slotFingerprint).join(),
@@ -105,6 +126,7 @@ async function findings(host: Host): Promise<Finding[]> {
     fleeting: await fleetingPlaces(host, status, addresses),
     excluded: excludedEverywhere(definitions),
     ...(await backupEvidence(host, definitions)),
+    ...(await mountEvidence(host, status)),
   });
 }
 

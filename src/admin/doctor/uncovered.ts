@@ -1,7 +1,7 @@
 /** Finds the files and directories that no backup copies. */
-import { stateAt } from '../../copies/backup/carried-definitions.js';
-import { type Backup, exclusionsOf } from '../../copies/backup/definitions.js';
-import { isAmong, shown, type Site, stored } from '../../copies/backup/site.js';
+import { stateAt } from '../../copies/backup/common/carried-definitions.js';
+import { type Backup, exclusionsOf } from '../../copies/backup/common/definitions.js';
+import { isAmong, shown, type Site, stored } from '../../copies/backup/common/site.js';
 import { pathText } from '../../engine/history/mirrors/tree-states.js';
 import { choosePaths, chosenPaths, includedNames, type PathChoice } from '../../engine/namespace/api/included-paths.js';
 import { S_IFDIR } from '../../engine/namespace/api/modes.js';

@@ -16,9 +16,9 @@ import { piecesFrom } from '../../engine/history/mirrors/content-pieces.js';
 import { missingAt } from '../../engine/history/mirrors/missing-ranges.js';
 import { SavedTree } from '../../engine/history/mirrors/saved-tree.js';
 import { rowAt } from '../../engine/history/mirrors/tree-states.js';
-import type { PointReport } from '../../copies/backup/results.js';
-import { type CopiedTree, type Site, stored } from '../../copies/backup/site.js';
-import type { Destination } from '../../copies/backup/destination.js';
+import type { PointReport } from '../../copies/backup/common/results.js';
+import { type CopiedTree, type Site, stored } from '../../copies/backup/common/site.js';
+import type { Destination } from '../../copies/backup/destinations/destination.js';
 import type { Pool } from '../../pool/pool.js';
 import { matchesDigests } from './put-back.js';
 

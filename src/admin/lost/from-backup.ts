@@ -1,15 +1,14 @@
 /** Puts back every lost or given-up range that a backup has. A file that cannot be repaired holds up no other (I16). */
-import { Buffer } from 'node:buffer';
-import { checkDisks, lostBytesOf, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
+import type { Buffer } from 'node:buffer';
+import { checkDisks, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
 import { asOperatingError } from '../../base/errors.js';
 import { classOf } from '../../metadata/index/schema/class-rows.js';
-import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
 import { toText } from '../../engine/objects/keys.js';
-import type { Work } from '../../copies/backup/site.js';
-import type { PutBackResult } from '../../copies/backup/results.js';
+import type { Work } from '../../copies/backup/common/site.js';
+import type { PutBackResult } from '../../copies/backup/common/results.js';
 import type { Host } from '../api/host.js';
 import { BackupCopies, type Candidate } from './backup-copies.js';
-import { changing, filesWith, list, lostBlobs, repairSharers } from './lost-files.js';
+import { changing, filesWith, list, repairSharers, unreadableExtents, type ExtentFilter } from './lost-files.js';
 import { SharedRepairs } from './shared-repairs.js';
 
 /** With these errors, the file has changed or gone meanwhile. What is left of it is listed at the end. */
@@ -22,10 +21,7 @@ export async function putBackFrom(
   work: Work,
 ): Promise<PutBackResult> {
   const backup = await backups.definitions.get(name);
-  const lostNow = async () => {
-    const blobs = await lostBlobs(pool);
-    return blobs.add(GIVEN_UP);
-  };
+  const lostNow = (): Promise<ExtentFilter | undefined> => unreadableExtents(pool, { withGivenUp: true });
   const measure = async (): Promise<{ count: number; bytes: number }> => {
     const sum = { count: 0, bytes: 0 };
     for await (const { bytes } of filesWith(pool, await lostNow())) {
@@ -76,9 +72,6 @@ interface Dependencies {
 async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Dependencies): Promise<void> {
   let candidates: Candidate[] | undefined;
   const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
-    if (lostBytesOf(lost.pieces) === 0) {
-      return Buffer.concat(lost.pieces.map(({ data }) => data).filter((data) => data !== undefined));
-    }
     candidates ??= await copies.candidatesFor(file);
     for (const candidate of candidates) {
       const data = await copies.fetch(file, lost, candidate);

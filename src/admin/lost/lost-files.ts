@@ -8,7 +8,8 @@ import { extents } from '../../engine/durability/survey/rows.js';
 import { classOf } from '../../metadata/index/schema/class-rows.js';
 import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../metadata/index/schema/snapshot-rows.js';
-import { knownLostBlobs } from '../../engine/namespace/content/known-losses.js';
+import { rescueReadable } from '../../engine/durability/repair/rescue.js';
+import type { BlobRange, Unreadable } from '../../engine/namespace/read/unreadable-data.js';
 import type { Piece } from '../../engine/namespace/content/lost-extents.js';
 import { pathInSnapshot } from '../../pool/jobs/blob-paths.js';
 import { pathsByInode } from '../../pool/jobs/inode-paths.js';
@@ -18,8 +19,9 @@ import { putBack } from './put-back.js';
 import type { LostList, PutBack, ListedLoss } from './reports.js';
 import { SharedRepairs } from './shared-repairs.js';
 
-export async function listLost(pool: Pool, givenUp: boolean, after?: FileId): Promise<LostList> {
-  return list(pool, givenUp ? new Set([GIVEN_UP]) : await lostBlobs(pool), after);
+export async function listLost(pool: Pool, givenUp: boolean, after?: FileId, clock = systemClock): Promise<LostList> {
+  const filter = givenUp ? extentsIn(new Set([GIVEN_UP])) : await unreadableExtents(pool);
+  return list(pool, filter, after, clock);
 }
 
 export function putBackFile(pool: Pool, id: FileId, copy: string, unverified: boolean): Promise<PutBack> {
@@ -40,14 +42,23 @@ export async function repairSharers(pool: Pool, repairs: SharedRepairs): Promise
     const file = await LostFile.open({ ...pool, clock: systemClock }, id);
     for await (const lost of file.lostExtents()) await repairs.share(lost);
   };
-  for await (const id of filesWith(pool, repairs.blobs)) await repair(id).catch(ignoreFailure);
+  for await (const id of filesWith(pool, extentsIn(repairs.blobs))) await repair(id).catch(ignoreFailure);
 }
 
 export function giveUpFiles(pool: Pool, ids: readonly FileId[]): Promise<{ readonly bytes: number }> {
   return changing(pool, async (open) => {
+    await awaitSearch(pool);
     const total = { extents: 0, bytes: 0 };
     for (const id of ids) await giveUp(pool, await open(id), total);
     return total.extents > 0 ? { bytes: total.bytes } : refuse('EALREADY', 'no lost data is left to give up');
+  });
+}
+
+/** The search may find old copies of the shards that are missing. @throws OperatingError EBUSY */
+async function awaitSearch({ services }: Pool): Promise<void> {
+  if ((await services?.awaitSearch()) !== false) return;
+  throw new OperatingError('EBUSY', 'the disks are still being searched for old copies of the data', {
+    hint: 'Keep the pool mounted, and try again later. The search follows an unclean stop and the return of a disk.',
   });
 }
 
@@ -60,56 +71,84 @@ export async function changing<T>(
   try {
     return await work((id) => LostFile.open({ ...pool, clock: systemClock }, id));
   } finally {
+    await rescueReadable({ ...pool, clock: systemClock, log: () => undefined });
     await pool.index.durable();
     // The newest index backup refers to the lost blobs, and they count against the pool's health until it is replaced.
     await services.renewal.releaseNow();
   }
 }
 
-export async function lostBlobs({ index, storage, namespace, services }: Pool): Promise<Set<BlobId>> {
-  if (services !== undefined) await namespace.loans.losses.refresh();
-  return knownLostBlobs({ index, storage }, systemClock);
+/** Chooses extents, and says which disks their data waits for. */
+export type ExtentFilter = (extent: BlobRange) => Promise<Pick<Unreadable, 'waitsFor'> | undefined>;
+
+function extentsIn(blobs: ReadonlySet<BlobId>): ExtentFilter | undefined {
+  return blobs.size === 0 ? undefined : async ({ blob }) => (blobs.has(blob) ? { waitsFor: [] } : undefined);
 }
 
-/** Yields the files with extents in these blobs, in the order of their ids. */
+/** Brings the pool's knowledge of damage up to date. Returns undefined if no extent can be unreadable. */
+export async function unreadableExtents(
+  { storage, namespace, services }: Pool,
+  { withGivenUp = false } = {},
+): Promise<ExtentFilter | undefined> {
+  if (services !== undefined && namespace.metadataStore.index.writable) {
+    await services.recordDamage();
+    await namespace.loans.losses.refresh();
+  }
+  storage.doubtReadability();
+  if (!withGivenUp && !(await namespace.unreadable.mayExist())) return undefined;
+  return async (extent) => {
+    if (extent.blob === GIVEN_UP) return withGivenUp ? { waitsFor: [] } : undefined;
+    return namespace.unreadable.judge(extent);
+  };
+}
+
+/** Yields the files that have such extents, in the order of their ids. */
 export async function* filesWith(
   { index, namespace }: Pool,
-  blobs: ReadonlySet<BlobId>,
+  filter: ExtentFilter | undefined,
+  firstIno = 0,
+  clock = systemClock,
 ): AsyncGenerator<Omit<ListedLoss, 'path'>, void, undefined> {
-  if (blobs.size === 0) return;
-  let last: { ino: number; snapshot: number | undefined; bytes: number } | undefined;
-  for await (const { ino, generation, extent } of extents({ view: index, pause: () => systemClock.yield() })) {
-    if (extent.kind !== 'blob' || !blobs.has(extent.blob)) continue;
+  if (filter === undefined) return;
+  let last: { ino: number; snapshot: number | undefined; bytes: number; waits_for: number[] } | undefined;
+  for await (const { ino, generation, extent } of extents({ view: index, pause: () => clock.yield() }, firstIno)) {
+    const found = extent.kind === 'blob' ? await filter(extent) : undefined;
+    if (found === undefined) continue;
     const snapshot = generation < SAVED_GENERATION ? undefined : generation - SAVED_GENERATION;
     // The collector drops a replaced content.
     if (snapshot === undefined && (await namespace.metadataStore.inode(ino))?.generation !== generation) continue;
-    if (last?.ino === ino && last.snapshot === snapshot) {
-      last.bytes += extent.bytes;
-    } else {
+    if (last?.ino !== ino || last.snapshot !== snapshot) {
       if (last !== undefined) yield last;
-      last = { ino, snapshot, bytes: extent.bytes };
+      last = { ino, snapshot, bytes: 0, waits_for: [...found.waitsFor] };
     }
+    last.bytes += extent.bytes;
+    // No disk makes a file whole that has lost any of its data.
+    const isLost = found.waitsFor.length === 0 || last.waits_for.length === 0;
+    last.waits_for = isLost ? [] : [...new Set([...last.waits_for, ...found.waitsFor])].sort((a, b) => a - b);
   }
   if (last !== undefined) yield last;
 }
 
-export async function list(pool: Pool, blobs: ReadonlySet<BlobId>, after: FileId = { ino: 0 }): Promise<LostList> {
+export async function list(
+  pool: Pool,
+  filter: ExtentFilter | undefined,
+  after: FileId = { ino: 0 },
+  clock = systemClock,
+): Promise<LostList> {
   const { index } = pool;
   const found: Omit<ListedLoss, 'path'>[] = [];
-  for await (const file of filesWith(pool, blobs)) {
+  for await (const file of filesWith(pool, filter, after.ino, clock)) {
     const comesLater = file.ino === after.ino ? (file.snapshot ?? 0) > (after.snapshot ?? 0) : file.ino > after.ino;
     if (comesLater) found.push(file);
     if (found.length > LOST_FILES_MAX) break;
   }
-
   const shown = found.slice(0, LOST_FILES_MAX);
   const live = shown.flatMap(({ ino, snapshot }) => (snapshot === undefined ? ino : []));
-  const paths = await pathsByInode(index, systemClock, live);
+  const paths = await pathsByInode(index, clock, live);
   const files: ListedLoss[] = [];
   for (const file of shown) {
     const { ino, snapshot } = file;
-    const path =
-      snapshot === undefined ? paths.get(ino) : await pathInSnapshot(index, systemClock, { ...file, snapshot });
+    const path = snapshot === undefined ? paths.get(ino) : await pathInSnapshot(index, clock, { ...file, snapshot });
     files.push({ ...file, path: path ?? null });
   }
   return { files, more: found.length > shown.length };

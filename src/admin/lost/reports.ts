@@ -14,7 +14,11 @@ const listedLossSchema = v.object({
     'From the root of the pool, with one character for each byte. Null if the file has no name.',
     v.nullable(text),
   ),
-  bytes: about('The length of its extents in lost blobs, of which parts may still be readable.', count),
+  bytes: about('The length of its extents that cannot be read. Parts of them may still be readable.', count),
+  waits_for: about(
+    'The offline disks whose return may make the file readable. If there are none, the file has lost data.',
+    v.optional(v.array(count), []),
+  ),
 });
 export type ListedLoss = Infer<typeof listedLossSchema>;
 

@@ -4,7 +4,7 @@
  */
 import * as v from 'valibot';
 import { about, flag, integer, text, texts } from '../../base/data/schemas.js';
-import { credentialsSchema } from '../../copies/backup/definitions.js';
+import { credentialsSchema } from '../../copies/backup/common/definitions.js';
 import { PROFILE_NAME } from '../../copies/migration/access.js';
 import {
   faultOfSource,

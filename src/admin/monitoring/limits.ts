@@ -35,6 +35,8 @@ export const ENDANGERED_LOOKUPS_MAX = 10_000;
  * a bad sector.
  */
 export const LOSS_EXAMINATION_MS = 2000;
+/** A report counts at most this many unreadable blobs. Without several disks, most blobs of a pool may be. */
+export const UNREADABLE_COUNTED_MAX = 10_000;
 
 /** The status lists this many of the fullest quotas. Each has four series in the metrics, and takes about 200 bytes. */
 export const STATUS_QUOTAS_MAX = 100;

@@ -7,7 +7,7 @@ import { partitionsPageSchema } from '../api/partitions-page.js';
 import { partitionSteps } from '../api/reach.js';
 import { adding, newReceiverFields, receiverReport, removing } from '../monitoring/alerts/receivers.js';
 import { alertTestSchema, deliveryReportSchema, receiverReportSchema } from '../monitoring/api/event-report.js';
-import { scheduleReportSchema } from '../monitoring/api/status-report.js';
+import { budgetChangeSchema, scheduleReportSchema } from '../monitoring/api/status-report.js';
 import {
   clusterAuditFields,
   clusterAuditSchema,
@@ -158,9 +158,12 @@ export const wholeClusterOperations = [
     summary: 'Change the given counts of the schedule that a partition adopts if it has never had one',
     access: 'token',
     changes: true,
-    request: { counts: v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX)))) },
+    request: {
+      counts: v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX)))),
+      budget: budgetChangeSchema,
+    },
     answer: scheduleReportSchema,
-    audit: { fields: ['counts'] },
-    run: (service, { counts }) => clusterOf(service).changeSchedule(counts),
+    audit: { fields: ['counts', 'budget'] },
+    run: (service, { counts, budget }) => clusterOf(service).changeSchedule(counts, budget),
   }),
 ];

@@ -1,16 +1,12 @@
 /** The operations on snapshots. */
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
-import { must } from '../../base/assert.js';
-import { about, count, flag, integer, text, uuid } from '../../base/data/schemas.js';
+import { about, count, flag, integer, text, texts, uuid } from '../../base/data/schemas.js';
 import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
-import { scheduleReportSchema } from '../monitoring/api/status-report.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
-import { timeName, PERIODS, scheduledAt } from '../../pool/jobs/snapshot-schedule.js';
-import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
+import { timeName, scheduledAt } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
-import { operation, always, scoped } from '../api/operation.js';
-import type { TaskPage } from '../api/paged-task.js';
+import { operation, always } from '../api/operation.js';
 import {
   holdsWhole,
   partOf,
@@ -22,6 +18,7 @@ import {
   planRollback,
 } from './parts.js';
 import {
+  gapFields,
   snapshotReportSchema,
   snapshotReport,
   listedSnapshotSchema,
@@ -39,23 +36,9 @@ import {
   rollbackTask,
   summaryTask,
 } from './rollback.js';
-import { deleteTask, diffTask, listTask, restoreTask, snapshotNamed, storedPaths } from './tasks.js';
-
-function taskPageSchema<Item, State>(
-  item: v.GenericSchema<unknown, Item>,
-  state: v.GenericSchema<unknown, State>,
-): v.GenericSchema<unknown, TaskPage<Item, State>> {
-  return v.object({ items: v.array(item), state, done: about('True for the last page.', flag) });
-}
-
-const steps = {
-  verb: 'snapshot-more',
-  next: ({ done }: TaskPage<unknown, unknown>) => (done ? undefined : {}),
-  join: <Item, State>(total: TaskPage<Item, State>, page: TaskPage<Item, State>) => ({
-    ...page,
-    items: [...total.items, ...page.items],
-  }),
-};
+import { scheduleOperation } from './schedule.js';
+import { steps, taskPageSchema } from './task-pages.js';
+import { deleteTask, diffTask, gapsOf, listTask, restoreTask, snapshotNamed, storedPaths } from './tasks.js';
 
 const identityField = about('In a cluster, a node gives all parts of the new snapshot the same one.', v.optional(uuid));
 
@@ -66,9 +49,10 @@ async function create(
   { pool: { namespace }, clock, cluster }: Host,
   given: string | undefined,
   identity: string | undefined,
+  needsFull: boolean | undefined,
 ): Promise<Snapshot> {
   const part = cluster && (await partOf(cluster, identity));
-  const take = (name: string): Promise<Snapshot> => namespace.snapshots.create(name, { part });
+  const take = (name: string): Promise<Snapshot> => namespace.snapshots.create(name, { part, needsFull });
   if (given !== undefined) return take(given);
   const name = timeName(clock.now().seconds, (each) => namespace.snapshots.get(each) !== undefined || naming.has(each));
   naming.add(name);
@@ -85,11 +69,15 @@ export const snapshotOperations = [
     request: {
       name: about('The default is the time.', v.optional(text)),
       identity: identityField,
+      complete: about('The snapshot also keeps the excluded directories.', v.optional(flag)),
     },
     plan: planCreation,
-    answer: snapshotReportSchema,
+    answer: v.object({ ...snapshotReportSchema.entries, excluded: gapFields.excluded }),
     audit: { fields: ['name'], answer: ['name'] },
-    run: async (host, { name, identity }) => snapshotReport(await create(host, name, identity), host.pool),
+    async run(host, { name, identity, complete }) {
+      const snapshot = await create(host, name, identity, complete);
+      return { ...snapshotReport(snapshot, host.pool), ...(await gapsOf(host.pool, snapshot)) };
+    },
   }),
   operation({
     name: 'snapshot-list',
@@ -144,7 +132,10 @@ export const snapshotOperations = [
     changes: false,
     request: { from: text, to: v.optional(text) },
     plan: planDiff,
-    answer: taskPageSchema(differenceReportSchema, v.null()),
+    answer: taskPageSchema(
+      differenceReportSchema,
+      about('Null unless some directories were not compared.', v.nullable(v.object({ excluded: texts }))),
+    ),
     steps,
     audit: { fields: ['from', 'to'], when: always },
     run(host, { from, to }, { connection }) {
@@ -240,32 +231,5 @@ export const snapshotOperations = [
       return snapshotReport(held, host.pool);
     },
   }),
-  operation({
-    name: 'snapshot-schedule',
-    summary: 'Change the given counts of the snapshot schedule, and report it',
-    access: 'console',
-    changes: ({ counts }) => counts !== undefined,
-    request: {
-      counts: v.optional(v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX))))),
-      ...scoped,
-    },
-    // A leader of an early release refuses the field, and can be in a cluster only while its scope is `one`.
-    plan: (_, { isScopeOne }) =>
-      Promise.resolve({ fieldsFor: () => ({ partitions: isScopeOne === true ? undefined : 'one' }) }),
-    route: {
-      definition: 'new',
-      otherwise: 'each',
-      merge: (answers) =>
-        answers.find(({ failure }) => failure !== null) ?? must(answers[0], 'a partition has answered'),
-    },
-    answer: v.object({
-      schedule: scheduleReportSchema,
-      failure: about("Why the schedule's last round failed.", v.nullable(text)),
-    }),
-    audit: { fields: ['counts'] },
-    async run({ scheduler }, { counts }) {
-      if (counts !== undefined) await scheduler.change(counts);
-      return { schedule: await scheduler.schedule(), failure: scheduler.task.failure?.message ?? null };
-    },
-  }),
+  scheduleOperation,
 ];

@@ -28,7 +28,7 @@ export async function partOf(
 
 /** Whether no other partition had anything at this path: it was a file, or lay in a bucket that was whole. */
 export async function holdsWhole({ pool, clock }: Host, snapshot: Snapshot, path: readonly string[]): Promise<boolean> {
-  const state = new SavedState(pool.index, snapshot.id, clock);
+  const state = new SavedState(pool.index, snapshot, clock);
   const row = await rowAt(state, path).catch(ignoreCodes('ENOTDIR'));
   if (row === undefined || path.length === 0) return false;
   if (!isDirectory(row.mode)) return true;

@@ -25,8 +25,26 @@ export type SnapshotReport = Infer<typeof snapshotReportSchema>;
 
 const baseOf = about('The backup that keeps the snapshot, to find what has changed since.', v.optional(text));
 
+/** What a snapshot lacks on purpose. */
+export const gapFields = {
+  excluded: about('The directories that it shows as empty, with the paths that they had.', v.optional(texts)),
+  purges: about(
+    'The paths that were removed from it afterwards.',
+    v.optional(
+      v.array(
+        v.object({
+          path: about('Null if the record was damaged.', v.nullable(text)),
+          at: count,
+          state: v.picklist(['running', 'done', 'incomplete']),
+        }),
+      ),
+    ),
+  ),
+};
+
 export const listedSnapshotSchema = v.object({
   ...snapshotReportSchema.entries,
+  ...gapFields,
   base_of: baseOf,
   freed_bytes: about(
     'The file data that deleting only this snapshot would free. Null if it could not be counted.',
@@ -49,10 +67,12 @@ export function snapshotReport(
   };
 }
 
+export const fileTypeSchema = v.picklist(['file', 'directory', 'symlink', 'special']);
+
 /** One line of a diff. Paths start at the pool's root, with a slash. */
 export const differenceReportSchema = v.object({
   change: v.picklist(['added', 'changed', 'removed', 'renamed']),
-  type: v.picklist(['file', 'directory', 'symlink', 'special']),
+  type: fileTypeSchema,
   path: text,
   from: about('The path that a renamed file leaves.', v.nullable(text)),
 });

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { about, count, decimal, text, texts, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
+import { startsWith } from '../../engine/history/snapshots/restore-run.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName } from '../../pool/jobs/snapshot-schedule.js';
 import type { Host } from '../api/host.js';
@@ -60,13 +61,15 @@ async function topOf(host: Host, snapshot: Snapshot, request: Parsed<typeof roll
 }
 
 export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
-  const { rollbacks, snapshots } = host.pool.namespace;
+  const { rollbacks, snapshots, purges } = host.pool.namespace;
   const snapshot = snapshotNamed(host, request.name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
     const top = await topOf(host, snapshot, request);
+    const marked = await snapshots.exclusions.list();
+    const spared = [...marked, ...purges.of(snapshot)].map(({ path }) => path).filter((path) => path.length > 0);
     const isInside = (path: readonly string[] | undefined): boolean =>
-      path !== undefined && top.every((name, depth) => path[depth] === name);
+      path !== undefined && startsWith(path, top) && !spared.some((each) => startsWith(path, each));
     await rollbacks.check(snapshot, top);
     for await (const { change, path, from } of snapshots.diff(snapshot, undefined)) {
       // What came in from outside is removed, and what has left is copied back.

@@ -28,6 +28,8 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
   [S_IFLNK]: 'symlink',
 };
 
+export const typeName = (type: number): DifferenceReport['type'] => TYPES[type] ?? 'special';
+
 export const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
 
 /** @param escaped the names come from a listing, and are exact. Otherwise a person has typed them. */
@@ -45,7 +47,7 @@ export async function storedPaths(
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {
   return {
     change,
-    type: TYPES[type] ?? 'special',
+    type: typeName(type),
     path: shownPath(path),
     from: from === undefined ? null : shownPath(from),
   };
@@ -60,6 +62,20 @@ export function snapshotNamed({ pool }: Host, name: string): Snapshot {
   });
 }
 
+/** Returns what a snapshot lacks on purpose. Damage must not hide the rest of a list, so it only hides a path. */
+export async function gapsOf(
+  { namespace }: Host['pool'],
+  snapshot: Snapshot,
+): Promise<Pick<ListedSnapshot, 'excluded' | 'purges'>> {
+  const excluded = await namespace.snapshots.exclusions.of(snapshot).catch(orElse([]));
+  const purges = namespace.purges.of(snapshot).map(({ path, atSeconds, phase }) => ({
+    path: path.length === 0 ? null : shownPath(path),
+    at: atSeconds,
+    state: phase,
+  }));
+  return { ...(excluded.length > 0 && { excluded: excluded.map(shownPath) }), ...(purges.length > 0 && { purges }) };
+}
+
 /** The state is the number of snapshots. */
 export function listTask({ pool, clock, backups }: Host, sizes: boolean): PagedTask<ListedSnapshot, number> {
   const store = pool.namespace.snapshots;
@@ -69,8 +85,9 @@ export function listTask({ pool, clock, backups }: Host, sizes: boolean): PagedT
     for (const snapshot of all) {
       // Damage must not hide the names, which are needed to restore and delete.
       const freed = sizes ? await store.freedBytes(snapshot).catch(orElse(null)) : null;
+      const gaps = await gapsOf(pool, snapshot);
       if (store.get(snapshot.name)?.id === snapshot.id) {
-        task.add({ ...snapshotReport(snapshot, pool), base_of: bases.get(snapshot.id), freed_bytes: freed });
+        task.add({ ...snapshotReport(snapshot, pool), ...gaps, base_of: bases.get(snapshot.id), freed_bytes: freed });
       }
       await task.pace();
     }
@@ -81,8 +98,11 @@ export function diffTask(
   { pool, clock }: Host,
   from: Snapshot,
   to: Snapshot | undefined,
-): PagedTask<DifferenceReport, null> {
-  return new PagedTask(clock, null, async (task) => {
+): PagedTask<DifferenceReport, { excluded: string[] } | null> {
+  return new PagedTask<DifferenceReport, { excluded: string[] } | null>(clock, null, async (task) => {
+    const gaps = await Promise.all([from, to ?? from].map((snapshot) => gapsOf(pool, snapshot)));
+    const excluded = new Set(gaps.flatMap((each) => each.excluded ?? []));
+    if (excluded.size > 0) task.state = { excluded: [...excluded] };
     for await (const difference of pool.namespace.snapshots.diff(from, to)) {
       task.add(differenceReport(difference));
       await task.pace();

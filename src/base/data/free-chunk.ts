@@ -1,6 +1,6 @@
 /**
- * Frees the chunks of an HTTP body. Leaving them to the garbage collector would make V8 mark its whole heap after every
- * few megabytes.
+ * Frees the chunks of an HTTP body, and other large buffers. Leaving them to the garbage collector would make V8 mark
+ * its whole heap after every few megabytes.
  */
 import type { Buffer } from 'node:buffer';
 import { KiB } from '../limits.js';

@@ -3,6 +3,8 @@
  * them. Calls that may wait run on native threads and return a promise, so nothing here blocks.
  */
 import { Buffer } from 'node:buffer';
+import { closeSync } from 'node:fs';
+import { basename } from 'node:path';
 import { assert } from '../assert.js';
 import { errnoName, OperatingError } from '../errors.js';
 import { FuseNotifier } from './fuse-notifier.js';
@@ -58,7 +60,11 @@ interface NativeModule {
   unmount(waiter: string, mountpoint: string, lazy: boolean, byHelper: boolean): Promise<NativeOutcome>;
   cut(waiter: string, mountpoint: string): Promise<NativeOutcome>;
   probe(waiter: string, path: string): Promise<NativeOutcome>;
+  lock(mountpoint: string, action: LockAction): Promise<NativeOutcome>;
+  openParent(mountpoint: string): Promise<NativeOutcome>;
 }
+
+type LockAction = 'lock' | 'lock-temporarily' | 'unlock' | 'unlock-temporary' | 'test';
 
 /** A helper program that makes the system calls which may wait for this process. */
 const WAITER = builtPath('fuse', 'ostraka-waiter');
@@ -266,6 +272,24 @@ export async function fuseMount(request: FuseMountRequest, hint?: string): Promi
 /** @throws OperatingError EBUSY if the mount is in use and `lazy` is false; EINVAL if nothing is mounted there */
 export async function fuseUnmount(mountpoint: string, lazy: boolean, byHelper: boolean): Promise<void> {
   check(await native().unmount(WAITER, mountpoint, lazy, byHelper), mountpoint);
+}
+
+/** Calls a function of native/fuse/mountpoint-lock.h. @throws OperatingError with its errno */
+export async function changeMountpointLock(mountpoint: string, action: LockAction): Promise<void> {
+  check(await native().lock(mountpoint, action), mountpoint);
+}
+
+/**
+ * Gives `action` a path to the directory of a mount point that leads below all mounts there.
+ * @throws OperatingError EPERM without CAP_SYS_ADMIN
+ */
+export async function belowMounts<T>(mountpoint: string, action: (path: string) => Promise<T>): Promise<T> {
+  const { fd } = check(await native().openParent(mountpoint), mountpoint);
+  try {
+    return await action(`/proc/self/fd/${fd}/${basename(mountpoint)}`);
+  } finally {
+    closeSync(fd);
+  }
 }
 
 /**

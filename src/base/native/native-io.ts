@@ -306,6 +306,8 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
   exitAtOnce(code: number): never;
   /** Returns CLOCK_REALTIME_COARSE in nanoseconds. The kernel uses this clock for file timestamps. */
   kernelTime(): bigint;
+  /** Returns the seconds by which libc's local time is ahead of UTC at a time in whole seconds since 1970. */
+  utcOffset(seconds: number): number;
   /** Returns true if the directory is on tmpfs or ramfs, and false if not or if that cannot be determined. */
   isTmpfs(directory: string): boolean;
   /** Sets PR_SET_IO_FLUSHER for the calling thread and those that it starts. Returns false if that is not permitted. */

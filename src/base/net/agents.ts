@@ -144,7 +144,10 @@ function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | un
   };
 }
 
-/** The AWS SDK takes the result as its `requestHandler`. Idle connections do not keep the process alive. */
+/**
+ * The AWS SDK's credential providers take the result as their `requestHandler`. Idle connections do not keep the
+ * process alive.
+ */
 export function createAgents({ ca, onread, idleMs = IDLE_CONNECTION_MS }: AgentOptions = {}): Agents {
   const options = {
     keepAlive: true,

@@ -3,7 +3,7 @@
  * did not name.
  */
 import { Buffer } from 'node:buffer';
-import { request, type Agent, type IncomingMessage, type RequestOptions } from 'node:http';
+import { request, type Agent, type ClientRequest, type IncomingMessage, type RequestOptions } from 'node:http';
 import { unescape } from 'node:querystring';
 import { limitWait, systemClock, type Clock } from '../async/clock.js';
 import { isTlsFailure } from '../crypto/authorities.js';
@@ -13,19 +13,30 @@ import { createAgents, ProxyFailure, type AgentOptions } from './agents.js';
 import { CONNECT_MS } from './limits.js';
 import { withoutBrackets } from './proxies.js';
 
-export interface HttpRequest extends Pick<RequestOptions, 'method' | 'path' | 'headers' | 'signal' | 'maxHeaderSize'> {
-  readonly body?: string | undefined;
+export interface RequestLimits {
+  readonly signal?: AbortSignal | undefined;
   /** The time for the request and its whole answer. */
-  readonly limitMs?: number;
+  readonly limitMs?: number | undefined;
   /** The time for which the connection may be silent. */
-  readonly silenceMs?: number;
+  readonly silenceMs?: number | undefined;
+  /** The time for opening a new connection. */
+  readonly connectMs?: number | undefined;
 }
+
+export interface HttpRequest
+  extends Pick<RequestOptions, 'method' | 'path' | 'headers' | 'maxHeaderSize'>, Omit<RequestLimits, 'connectMs'> {
+  readonly body?: string | undefined;
+}
+
+class ProtocolSwitch extends Error {}
 
 /**
  * The other end chooses these errors, so none is a bug. The message has no part of the URL but the host, since a URL
  * may be a secret.
  */
-function failureOf(error: NodeJS.ErrnoException): OperatingError {
+export function httpFailure(thrown: unknown): OperatingError {
+  const error = thrown as NodeJS.ErrnoException;
+  if (thrown instanceof ProtocolSwitch) return new OperatingError('EBADMSG', error.message);
   if (error instanceof OperatingError || error instanceof ProxyFailure) return asOperatingError(error);
   const code = error.code ?? error.name;
   if (code === 'ECONNRESET' || code === 'EPIPE') {
@@ -38,6 +49,51 @@ function failureOf(error: NodeJS.ErrnoException): OperatingError {
     return new OperatingError('EPROTO', `${firstLine.slice(0, 200)} (${code})`, { subcode });
   }
   return new OperatingError('EIO', `the request failed with ${code}`);
+}
+
+/**
+ * Resolves with the head of the answer, and rejects with the connection's own error.
+ * @param write sends the body, and ends the request
+ */
+export function sendRequest(
+  options: RequestOptions,
+  { signal, limitMs, silenceMs, connectMs }: RequestLimits,
+  clock: Clock,
+  write: (sent: ClientRequest) => void,
+): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    let answer: IncomingMessage | undefined;
+    const sent = request(silenceMs === undefined ? options : { ...options, timeout: silenceMs }, (response) => {
+      answer = response;
+      resolve(response);
+    });
+    // A request that waits for a tunnel reports no error of its own.
+    const fail = (error: OperatingError): void => {
+      reject(error);
+      (answer ?? sent).destroy(error);
+    };
+    const late = (ms: number): void =>
+      fail(new OperatingError('ETIMEDOUT', `it did not answer within ${ms / 1000} seconds`));
+    const abort = (): void => fail(new OperatingError('ECANCELED', 'the request was cancelled'));
+    if (limitMs !== undefined) {
+      const cancel = limitWait(clock, limitMs, () => late(limitMs));
+      sent.on('close', cancel);
+    }
+    if (silenceMs !== undefined) sent.on('timeout', () => late(silenceMs));
+    if (connectMs !== undefined && !sent.reusedSocket) {
+      const cancel = limitWait(clock, connectMs, () => sent.socket?.connecting && late(connectMs));
+      sent.on('close', cancel);
+    }
+    signal?.addEventListener('abort', abort);
+    sent.on('error', reject).on('close', () => signal?.removeEventListener('abort', abort));
+    // Node would end the request without an error if the answer switches the protocol.
+    sent.on('upgrade', (_, socket) => {
+      socket.destroy();
+      reject(new ProtocolSwitch('it answered with HTTP status 101'));
+    });
+    if (signal?.aborted === true) abort();
+    else write(sent);
+  });
 }
 
 export class HttpClient {
@@ -67,46 +123,14 @@ export class HttpClient {
    * @throws OperatingError ETIMEDOUT; ECONNRESET; EPROTO if TLS fails; EINVAL for an invalid proxy; others if the
    * server is out of reach
    */
-  send({ body, limitMs, silenceMs, signal, ...options }: HttpRequest): Promise<IncomingMessage> {
-    return new Promise((resolve, reject) => {
-      let answer: IncomingMessage | undefined;
-      const sent = request({ ...this.#place, ...options, timeout: silenceMs ?? 0 }, (response) => {
-        answer = response;
-        resolve(response);
-      });
-      // A request that waits for a tunnel reports no error of its own.
-      const fail = (error: OperatingError): void => {
-        reject(error);
-        (answer ?? sent).destroy(error);
-      };
-      const late = (ms: number): void =>
-        fail(new OperatingError('ETIMEDOUT', `it did not answer within ${ms / 1000} seconds`));
-      const abort = (): void => fail(new OperatingError('ECANCELED', 'the request was cancelled'));
-      if (limitMs !== undefined) {
-        sent.on(
-          'close',
-          limitWait(this.clock, limitMs, () => late(limitMs)),
-        );
-      }
-      if (silenceMs !== undefined) sent.on('timeout', () => late(silenceMs));
-      if (!sent.reusedSocket) {
-        sent.on(
-          'close',
-          limitWait(this.clock, CONNECT_MS, () => sent.socket?.connecting && late(CONNECT_MS)),
-        );
-      }
-      signal?.addEventListener('abort', abort);
-      sent
-        .on('error', (error) => reject(failureOf(error)))
-        .on('close', () => signal?.removeEventListener('abort', abort));
-      // Node would end the request without an error if the answer switches the protocol.
-      sent.on('upgrade', (_, socket) => {
-        socket.destroy();
-        reject(new OperatingError('EBADMSG', 'it answered with HTTP status 101'));
-      });
-      if (signal?.aborted === true) abort();
-      else sent.end(body);
-    });
+  async send({ body, limitMs, silenceMs, signal, ...options }: HttpRequest): Promise<IncomingMessage> {
+    const limits = { signal, limitMs, silenceMs, connectMs: CONNECT_MS };
+    const all = { ...this.#place, ...options, timeout: 0 };
+    try {
+      return await sendRequest(all, limits, this.clock, (sent) => sent.end(body));
+    } catch (thrown) {
+      throw httpFailure(thrown);
+    }
   }
 
   /** Closes the connections, which fails the requests in progress. */

@@ -23,6 +23,8 @@ export function stringToSign(timeAndScope: string, canonicalRequest: string): st
   return `${V4_ALGORITHM}\n${timeAndScope}\n${sha256(canonicalRequest)}`;
 }
 
+const canonicalValue = (value = ''): string => value.replace(/[ \t]+/g, ' ').replace(/^ | $/g, '');
+
 export interface Signing {
   /** A temporary key has a session token. */
   readonly key: { readonly id: string; readonly secret: string; readonly sessionToken?: string | undefined };
@@ -55,7 +57,7 @@ export function signHeaders(
     .map((pair) => pair.join('='))
     .join('&');
   const path = percentEncodePath(target.path);
-  const lines = names.map((name) => `${name}:${headers.get(name)?.replace(/[ \t]+/g, ' ')}\n`).join('');
+  const lines = names.map((name) => `${name}:${canonicalValue(headers.get(name))}\n`).join('');
   const text = stringToSign(
     `${time}\n${scope}`,
     `${method}\n${path}\n${query}\n${lines}\n${names.join(';')}\n${payload}`,

@@ -1,6 +1,7 @@
 /** Points in time, as people type them. */
 import { OperatingError } from '../errors.js';
 import { parseDuration } from './duration.js';
+import { formatOffset, fromLocalMs, toLocalMs } from './local-time.js';
 import { ambiguous, plainText } from './number.js';
 
 /** A later end is taken for a typing error. S3 has the same limit for a bucket's default retention. */
@@ -26,7 +27,7 @@ function parseDate(plain: string): number | undefined {
     return undefined;
   }
   if (parts.utc === undefined && parts.sign === undefined) {
-    return new Date(year, month, day, hour, minute, second, ms).getTime();
+    return fromLocalMs(Date.UTC(year, month, day, hour, minute, second, ms));
   }
   const offset = (parts.sign === '-' ? -1 : 1) * (Number(parts.hours ?? 0) * 60 + Number(parts.minutes ?? 0));
   return Date.UTC(year, month, day, hour, minute - offset, second, ms);
@@ -104,10 +105,9 @@ export function parsePast(text: string, nowMs: number): number {
 
 /** Formats a time in the local zone, in a form that `parseEnd` reads: "2031-05-17 14:30:00 +02:00". */
 export function formatMoment(ms: number): string {
-  const offset = -new Date(ms).getTimezoneOffset();
-  const local = new Date(ms + offset * 60_000).toISOString().slice(0, 19).replace('T', ' ');
-  const zone = `${offset < 0 ? '-' : '+'}${new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16)}`;
-  return `${local} ${offset === 0 ? 'UTC' : zone}`;
+  const localMs = toLocalMs(ms);
+  const local = new Date(localMs).toISOString().slice(0, 19).replace('T', ' ');
+  return `${local} ${localMs === ms ? 'UTC' : formatOffset(localMs - ms)}`;
 }
 
 /** Formats a time in seconds since 1970 as in 2031-05-17T14:30:00Z. */

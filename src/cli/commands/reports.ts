@@ -7,7 +7,7 @@ import { progressText, transferText, runsText } from '../../admin/monitoring/api
 import type { UploadsSummary } from '../../admin/monitoring/api/server-report.js';
 import type { StatusReport, DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { backlogText } from '../../admin/monitoring/api/targets-text.js';
-import type { BackupReport, MirrorReport } from '../../copies/backup/backup-report.js';
+import type { BackupReport, MirrorReport } from '../../copies/backup/common/backup-report.js';
 import { activePeriods, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { Output, Labelled } from '../shared/output.js';
 import { formatSize, formatTime, formatSince, present } from '../shared/values.js';
@@ -71,6 +71,7 @@ function backupText({ colours }: Output, backup: BackupReport): string {
   const readBack = backup.verified_at ? `all read back ${formatSince(backup.verified_at)}` : 'not all read back yet';
   return present(
     `${name}: ${state}`,
+    backup.unchanged_at !== undefined && `found unchanged ${formatSince(backup.unchanged_at)}`,
     `runs ${runsText(backup)}`,
     backup.is_away === true && 'its disk is away',
     running !== null && progressText(running),

@@ -52,7 +52,6 @@ function sent({ uid, gid, pid, umask = 0, contexts = [], writesFromCache = false
 }
 
 export class RemoteNamespace implements Namespace {
-  readonly full = false;
   readonly #link: LeaderLink;
   readonly #files = new Map<Handle, OpenFile>();
   #lastHandle = 0;

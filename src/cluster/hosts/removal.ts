@@ -141,7 +141,9 @@ export async function finishRemoval(connection: Connection, old: HostRecord, isD
     const [status] = holding;
     if (status === undefined) return;
     const lost = holding.find(
-      (each) => storeIn(each, old)?.state === 'failed' && each.problems.some(({ code }) => code === 'blobs-lost'),
+      (each) =>
+        storeIn(each, old)?.state === 'failed' &&
+        each.problems.some(({ code }) => code === 'blobs-lost' || code === 'blobs-unreadable'),
     );
     if (lost !== undefined) return takeBack(connection, old, lost);
 

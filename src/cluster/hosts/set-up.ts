@@ -371,8 +371,8 @@ async function scheduleScrubs(connection: Connection): Promise<void> {
     const store = storeIn(status, host);
     if (store === undefined || store.number > list.plan.hosts) continue;
     await askPool(host, status.pool, async (client) => {
-      const { days } = await client.request({ verb: 'scrub-schedule' });
-      if (days === 0) await client.request({ verb: 'scrub-schedule', days: SCRUB_DAYS });
+      const { days, is_preset: isPreset } = await client.request({ verb: 'scrub-schedule' });
+      if (days === 0 || isPreset === true) await client.request({ verb: 'scrub-schedule', days: SCRUB_DAYS });
     });
   }
 }

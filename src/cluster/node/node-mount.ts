@@ -11,7 +11,7 @@ import { mountSocket } from '../../admin/client/node-mount-client.js';
 import { ControlServer } from '../../admin/socket/control-server.js';
 import { systemClock } from '../../base/async/clock.js';
 import { text, flag, count } from '../../base/data/schemas.js';
-import { ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { retry, steady } from '../../base/tasks/backoff.js';
 import { connectEtcd } from '../etcd/connect.js';
 import { LeaderLink } from '../files/leader-link.js';
@@ -22,8 +22,10 @@ import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js'
 import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
 import { ensureFolder } from '../../pool/config/folders.js';
 import type { MountOptions } from '../../pool/config/mount-options.js';
-import { mountFuse, type FuseMount } from '../../frontend/fuse/mount.js';
-import { cleanStaleMount } from '../../frontend/fuse/stale-mount.js';
+import type { Mount } from '../../frontend/api/mount.js';
+import { mountBy } from '../../frontend/bindings.js';
+import { endTemporaryLock } from '../../frontend/fuse/mountpoint-lock.js';
+import type { StrayFiles } from '../../frontend/fuse/stray-files.js';
 import { closeAll, type Closing } from '../../pool/pool.js';
 import { LAZY_LIMIT_MS } from '../../pool/process/limits.js';
 import { takeLocalLock } from './partition/local-lock.js';
@@ -78,9 +80,11 @@ const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
 export class NodeMount {
   /** Why the mount refused changes when it was made, unless the operator asked for that. */
   readOnlyReason: string | undefined;
+  /** What the operator should know about the start. */
+  readonly notices: string[] = [];
   readonly #options: NodeMountOptions;
   readonly #closers: Closing[] = [];
-  #open: { readonly mount: FuseMount; readonly namespace: RemoteNamespace } | undefined;
+  #open: { readonly mount: Mount; readonly namespace: RemoteNamespace } | undefined;
   #stopping: Promise<void> | undefined;
 
   constructor(options: NodeMountOptions) {
@@ -110,9 +114,9 @@ export class NodeMount {
     await this.#stopping;
   }
 
-  async #mount(beforeMount: () => void): Promise<FuseMount> {
+  async #mount(beforeMount: () => void): Promise<Mount> {
     const { folders, pool, cluster, mountpoint, mountOptions, log } = this.#options;
-    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, salvage } = mountOptions;
+    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, nonEmpty, salvage } = mountOptions;
     if (binding !== 'channel' || salvage) {
       const option = salvage ? 'salvage' : `binding=${binding}`;
       throw new OperatingError('EINVAL', `a partition of a cluster cannot be mounted with ${option}`);
@@ -147,7 +151,6 @@ export class NodeMount {
     }
 
     beforeMount();
-    await cleanStaleMount(mountpoint).catch(orElse(0));
     const describe = namespace.describe.bind(namespace);
     await ensureFolder(folders.run, true);
     const control = await ControlServer.open(mountSocket(folders, pool), MOUNT_OPERATIONS, (call) =>
@@ -155,8 +158,12 @@ export class NodeMount {
     );
     this.#closers.push(() => control.close());
 
+    const onStrayFiles = async ({ message }: StrayFiles): Promise<void> => {
+      log('warn', message);
+      this.notices.push(message);
+    };
     // Every request waits for the network, so polling for the next one would only take time from the leader.
-    const mount = await mountFuse({
+    const mount = await mountBy(binding, {
       readOnly,
       noExec,
       noAtime,
@@ -170,9 +177,11 @@ export class NodeMount {
       source: pool,
       uncached: true,
       spinMicroseconds: 0,
+      onStrayFiles: nonEmpty ? undefined : onStrayFiles,
       log,
     });
     this.#open = { mount, namespace };
+    this.#closers.push(() => endTemporaryLock(mount.mountpoint));
     log('info', 'mounted', { mountpoint: mount.mountpoint });
     return mount;
   }

@@ -14,23 +14,42 @@ import { SUSPECTS_MAX } from './limits.js';
 import { cancelled } from './transfer/pump.js';
 import type { RepositoryHeader } from './repository/api.js';
 import { BACKUPS_MAX } from '../../pool/limits.js';
-import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report.js';
-import { BackupRun, dropOwnSnapshots } from './backup-run.js';
-import { isHeldBy } from './change-guard.js';
-import { type Backup, checkBackupName, Definitions, noSuchBackup, type DestinationAccess } from './definitions.js';
-import type { OpenPart } from './choose-parts.js';
-import { isSshAddress } from './ssh/address.js';
-import { Meter } from './meter.js';
-import { destinationsOverlap, openDestination, reconnecting, withDestination } from './open-destination.js';
+import type { BackupReport, CopiesReport, CopiesReporter } from './common/backup-report.js';
+import { runBackup } from './run/backup-run.js';
+import { dropOwnSnapshots } from './run/own-snapshots.js';
+import { Run } from './run/run.js';
+import { KnownPoints } from './run/vanished-points.js';
+import {
+  type Backup,
+  BackupRecord,
+  exclusionsOf,
+  isHeldBy,
+  type Settings,
+  checkBackupName,
+  Definitions,
+  noSuchBackup,
+  type DestinationAccess,
+} from './common/definitions.js';
+import type { OpenPart } from './restore/partitions/choose-parts.js';
+import { refuseEmptyRun } from './restore/points/predecessor.js';
+import { kindOf } from './destinations/kinds.js';
+import { Meter } from './common/meter.js';
+import {
+  destinationsOverlap,
+  openDestination,
+  reconnecting,
+  withDestination,
+} from './destinations/open-destination.js';
 import { backupReport, checkResult, mirrorReport } from './reports.js';
-import type { CheckResult, PointReport, RunResult } from './results.js';
-import { Site, type SiteOptions, type Work } from './site.js';
-import type { Delivered, Destination, DestinationOptions } from './destination.js';
-import { DiskWatch } from './disk-watch.js';
-import { forgetPoints } from './forget.js';
-import { isDue } from './schedule.js';
-import { sentBases } from './sent-bases.js';
-import { Verification } from './verification.js';
+import type { CheckResult, PointReport, RunResult } from './common/results.js';
+import { Site, type SiteOptions, type Work } from './common/site.js';
+import type { Delivered, Destination, DestinationOptions } from './destinations/destination.js';
+import { DiskWatch } from './destinations/disk-watch.js';
+import { forgetPoints } from './run/forget.js';
+import { IdleRuns, unchangedAt } from './run/idle-runs.js';
+import { isDue } from './common/schedule.js';
+import { sentBases } from './common/sent-bases.js';
+import { Verification } from './run/verification.js';
 import { partAddress } from './transfer/part-address.js';
 
 type Restored = Pick<RunResult, 'incomplete'>;
@@ -49,27 +68,7 @@ const DISK_IS_AWAY: readonly string[] = ['ENXIO', 'ENODEV', 'EXDEV', 'ENOTEMPTY'
 /** Only an attempt finds a disk that an automounter would mount. */
 const AWAY_RETRY_MS = 3_600_000;
 
-export type Settings = Pick<
-  Backup,
-  | 'name'
-  | 'target'
-  | 'whole'
-  | 'path'
-  | 'included'
-  | 'exclude'
-  | 'excludesCaches'
-  | 'everySeconds'
-  | 'timeOfDay'
-  | 'awaySeconds'
-  | 'guardsChanges'
-  | 'keyFile'
-  | 'keep'
-  | 'limit'
-  | 'accounts'
-  | 'expiresOthers'
-  | 'parityPercent'
-  | 'verifySeconds'
->;
+export type { Settings };
 
 interface AbortableWork extends Work {
   readonly abort: AbortController;
@@ -86,6 +85,13 @@ function takeTurns(a: Settings, b: Settings): boolean {
   return areAway && a.target.address === b.target.address && !isSameDestination(a.target, b.target);
 }
 
+/** Other paths or exclusions need a new count of the files, and make the sums since earlier states meaningless. */
+function guardAfterEdit(old: Backup, settings: Settings): Backup['guard'] {
+  const scopeOf = (each: Settings): unknown => [chosenPaths(each), exclusionsOf(each)];
+  if (old.guard === undefined || isDeepStrictEqual(scopeOf(old), scopeOf({ ...old, ...settings }))) return old.guard;
+  return { ...old.guard, last: { ...old.guard.last, files: undefined }, baselines: [] };
+}
+
 export class BackupService implements CopiesReporter {
   readonly site: Site;
   readonly definitions: Definitions;
@@ -97,12 +103,14 @@ export class BackupService implements CopiesReporter {
   readonly #disks = new DiskWatch();
   /** The backups whose disks have come or gone since their last runs began. */
   readonly #changedDisks = new Set<string>();
+  readonly #idleRuns: IdleRuns;
   readonly #adding = new Mutex();
   readonly #task: Task;
 
   constructor(options: SiteOptions) {
     this.site = new Site(options);
     this.definitions = new Definitions(options.pool.index, options.pool.secrets);
+    this.#idleRuns = new IdleRuns(this.site, this.definitions);
     const tasks = options.pool.namespace.tasks.group(options);
     // A pool that is read-only or undecided needs its copy most. Each run asks the gate before it lets points expire.
     this.#task = tasks.add({
@@ -118,11 +126,18 @@ export class BackupService implements CopiesReporter {
     });
   }
 
-  #statusOf({ name, lastFailure, lastGood, damage }: Backup): TaskStatus {
+  #statusOf(backup: Backup): TaskStatus {
+    const { name, lastFailure, lastGood, damage } = backup;
     const reason = lastFailure?.message ?? (damage?.newest === true ? 'the newest copy is damaged' : undefined);
     const activity = this.#owners.has(name) ? 'running' : 'idle';
     const state = reason === undefined ? activity : 'failing';
-    return { name: `backup/${name}`, what: 'a backup', state, succeededAt: lastGood?.at, reason };
+    return {
+      name: `backup/${name}`,
+      what: 'a backup',
+      state,
+      succeededAt: unchangedAt(backup) ?? lastGood?.at,
+      reason,
+    };
   }
 
   /** Starts the schedules. Commands work without it. */
@@ -189,7 +204,8 @@ export class BackupService implements CopiesReporter {
   }
 
   async reports(): Promise<CopiesReport> {
-    const backups = await this.definitions.all();
+    const stored = await this.definitions.all();
+    const backups = await Promise.all(stored.map((backup) => this.#idleRuns.withSkippedRuns(backup)));
     const replicas = await this.site.mirrors.all();
     return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(mirrorReport) };
   }
@@ -278,7 +294,7 @@ export class BackupService implements CopiesReporter {
           if (partition === cluster?.partition) opened.push(destination);
           return destination;
         });
-      return isSshAddress(whole) ? reconnecting(work, attempt) : attempt();
+      return kindOf(whole).isSession ? reconnecting(work, attempt) : attempt();
     });
   }
 
@@ -331,7 +347,7 @@ export class BackupService implements CopiesReporter {
   async repositoryHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
     const [{ findRepository }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
-      import('./repository-destination.js'),
+      import('./destinations/repository-destination.js'),
     ]);
     const options = repositoryOptions(access, { ...work, random: this.site.random });
     const { header } = await findRepository(options);
@@ -411,8 +427,8 @@ export class BackupService implements CopiesReporter {
       (old.target.address === target.address || points.some(({ state }) => state === old.lastState));
     const history = isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] };
     // No change of the settings confirms a mass change, or hides one that the next run would find.
-    const guard = { census: settings.guardsChanges === false ? undefined : old?.census, massChange: old?.massChange };
-    const backup = { ...history, ...guard, ...settings };
+    const guard = settings.guardsChanges === false ? undefined : old && guardAfterEdit(old, settings);
+    const backup = { ...history, guard, massChange: old?.massChange, ...settings, lastPoint: undefined };
     await this.definitions.put(backup);
     this.#retries.delete(name);
     return backupReport(backup, this.site.clock.now().seconds, null);
@@ -428,7 +444,7 @@ export class BackupService implements CopiesReporter {
     if (header === undefined && !follows) return;
     const [{ createRepository, createSibling }, { repositoryOptions }] = await Promise.all([
       import('./repository/open-repository.js'),
-      import('./repository-destination.js'),
+      import('./destinations/repository-destination.js'),
     ]);
     const options = repositoryOptions(target, { ...work, random: this.site.random });
     if (follows) await createSibling(options, target.key, partAddress(whole, 0));
@@ -453,6 +469,7 @@ export class BackupService implements CopiesReporter {
       await this.definitions.delete(name);
       this.#retries.delete(name);
       this.#disks.forget(name);
+      this.#idleRuns.forget(name);
       this.#changedDisks.delete(name);
       return left.map((snapshot) => snapshot.name);
     });
@@ -467,9 +484,10 @@ export class BackupService implements CopiesReporter {
         if (backup.lastState === undefined) await this.#create(backup, undefined, work);
         const result = await this.#withDestinationOf(backup, work, async (destination) => {
           isOpen = true;
-          const current = await definitions.get(name);
-          const run = new BackupRun(site, definitions, current, destination, { ...work, force, isScheduled });
-          return run.run();
+          const record = new BackupRecord(await definitions.get(name), (fields) => definitions.update(name, fields));
+          if (isScheduled) await refuseEmptyRun(site, record.backup, destination);
+          const run = new Run(site, record, destination, { ...work, force, isScheduled });
+          return runBackup(run, await definitions.readable());
         });
         this.#retries.delete(name);
         site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
@@ -509,10 +527,8 @@ export class BackupService implements CopiesReporter {
   }
 
   /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
-  #verification(backup: Backup, destination: Destination): Verification {
-    return new Verification(this.site, destination, backup, (fields) =>
-      this.definitions.update(backup.name, fields).catch(ignoreFailure),
-    );
+  #recordOf(backup: Backup): BackupRecord {
+    return new BackupRecord(backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
   }
 
   check(name: string, how: Parameters<Verification['onRequest']>[0], work: AbortableWork): Promise<CheckResult> {
@@ -522,10 +538,11 @@ export class BackupService implements CopiesReporter {
       return this.#withDestinationOf(backup, work, async (destination) => {
         isOpen = true;
         work.gauge.begin('checking');
-        const verification = this.#verification(backup, destination);
-        const verdict = await verification.onRequest(how);
-        if (backup.checkFailed === true) await verification.update({ lastFailure: undefined, checkFailed: undefined });
-        return checkResult(backup, verdict);
+        const record = this.#recordOf(backup);
+        await new KnownPoints(this.site, record, destination).compare();
+        const verdict = await new Verification(this.site, destination, record).onRequest(how);
+        if (backup.checkFailed === true) await record.update({ lastFailure: undefined, checkFailed: undefined });
+        return checkResult(record.backup, verdict, this.site.name);
       }).catch(async (thrown: unknown) => {
         if (!isOpen) await this.#refuseIfAway(backup, thrown);
         if (!work.signal.aborted) await this.#recordFailure(backup, asOperatingError(thrown), isOpen, true);
@@ -547,16 +564,17 @@ export class BackupService implements CopiesReporter {
         refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
       }
       return this.#withDestinationOf(backup, work, (destination) =>
-        forgetPoints(destination, this.#verification(backup, destination), named, takesLastCopy),
+        forgetPoints(this.site, destination, this.#recordOf(backup), named, takesLastCopy),
       );
     });
   }
 
-  /** Lets what precedes a mass change expire again. Returns false if there was none. */
+  /** Accepts a mass change, so that what precedes it expires again, and vanished points. False means neither. */
   async confirm(name: string, work: AbortableWork): Promise<boolean> {
-    const { massChange } = await this.definitions.get(name);
-    if (massChange === undefined) return false;
-    await this.change(name, work, () => this.definitions.update(name, { massChange: undefined }));
+    const { massChange, vanishedPoints } = await this.definitions.get(name);
+    if (massChange === undefined && vanishedPoints === undefined) return false;
+    const fields = { massChange: undefined, vanishedPoints: undefined };
+    await this.change(name, work, () => this.definitions.update(name, fields));
     return true;
   }
 
@@ -579,6 +597,16 @@ export class BackupService implements CopiesReporter {
     if (hasChanged) this.#changedDisks.add(backup.name);
   }
 
+  async #runUnlessIdle(name: string, hasNewDisk: boolean, work: AbortableWork): Promise<void> {
+    const skip = async (): Promise<boolean> => {
+      const backup = await this.definitions.get(name);
+      const options = { ...work, parityPercent: backup.parityPercent };
+      return this.#idleRuns.skip(backup, (use) => this.withDestination(backup.target, backup.limit, options, use));
+    };
+    const isSkipped = !hasNewDisk && (await this.#exclusively(name, work, false, skip));
+    if (!isSkipped) await this.run(name, false, work, true);
+  }
+
   /** Starts the runs that are due, the longest overdue first. */
   async round(): Promise<void> {
     const { clock } = this.site;
@@ -589,6 +617,8 @@ export class BackupService implements CopiesReporter {
       void this.perform(undefined, (work) => this.#watchDisk(backup, work)).catch(ignoreFailure);
     }
 
+    for (const backup of backups) await this.#idleRuns.saveIfChanged(backup);
+
     const pauses = ({ name }: Backup): boolean => clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
     const due = backups.filter(
       (backup) => this.#changedDisks.has(backup.name) || (isDue(backup, clock.now().seconds) && !pauses(backup)),
@@ -597,8 +627,8 @@ export class BackupService implements CopiesReporter {
     for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
       if (busy.has(name) || this.#owners.has(name) || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
       this.#scheduled.add(name);
-      this.#changedDisks.delete(name);
-      void this.perform(undefined, (work) => this.run(name, false, work, true))
+      const hasNewDisk = this.#changedDisks.delete(name);
+      void this.perform(undefined, (work) => this.#runUnlessIdle(name, hasNewDisk, work))
         .catch(ignoreFailure)
         .finally(() => this.#scheduled.delete(name));
     }

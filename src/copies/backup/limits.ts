@@ -2,7 +2,7 @@
  * The sizes and bounds of backups, each with the reason for its value. A repository's reader depends on none of the
  * writer's choices.
  */
-import { KiB, MiB } from '../../base/limits.js';
+import { DAY_SECONDS, KiB, MiB } from '../../base/limits.js';
 
 /**
  * A pack is closed at this stored size. A PUT then costs far less than a month of its storage, and three packs fit in
@@ -82,6 +82,8 @@ export const REQUESTS_MAX = 16;
 /** The content of one GET, and of all that run at a time. */
 export const READ_BYTES = 2 * MiB;
 export const READING_BYTES_MAX = 12 * MiB;
+/** A directory gives a whole pack in one read. Each read costs five calls, and drops what the kernel has read ahead. */
+export const LOCAL_READ_BYTES = 16 * MiB;
 /** Two ranges share a GET if no more than this lies between them. */
 export const READ_GAP_BYTES = 64 * KiB;
 /** A restore fetches the data of this many changes, or READ_BYTES, together. It keeps a few such windows ahead. */
@@ -119,6 +121,9 @@ export const NAMED_POINTS_MAX = 4;
 /** The damaged packs that a backup remembers from one check to the next, in one row of the index. */
 export const SUSPECTS_MAX = 1000;
 
+/** The points whose times a backup remembers, in the same row. */
+export const KNOWN_POINTS_MAX = 1000;
+
 /** The default parity of new packs. */
 export const PARITY_PERCENT = 5;
 /** The copies of each record, and of each pack with nodes of trees. */
@@ -139,3 +144,17 @@ export const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
  * between.
  */
 export const UNREADABLE_ROUNDS = 5;
+
+/** Each of a mirror's points takes a round trip to examine. These reach back over a day of hourly runs. */
+export const MIRROR_POINTS_EXAMINED = 32;
+
+/**
+ * A point is far smaller than another if it has under half of its files or bytes, or under a tenth of its bytes. The
+ * least losses keep small trees quiet. A size that has lasted for `lastsSeconds` is taken to be meant.
+ */
+export const FAR_SMALLER = {
+  halfFilesMin: 10,
+  halfBytesMin: 1024 * MiB,
+  tenthBytesMin: 64 * KiB,
+  lastsSeconds: 30 * DAY_SECONDS,
+} as const;

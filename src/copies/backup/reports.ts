@@ -1,19 +1,22 @@
 /** Describes backups and mirrors for the status. No secret of a definition gets into a report. */
+import { localZoneName } from '../../base/values/local-time.js';
 import { chosenPaths } from '../../engine/namespace/api/included-paths.js';
 import type { Mirror } from '../../engine/namespace/api/mirrors.js';
 import { toText } from '../../engine/objects/keys.js';
-import type { BackupReport, MirrorReport, TransferProgress } from './backup-report.js';
-import type { Backup } from './definitions.js';
-import { type CheckResult, incompleteOf } from './results.js';
-import { formatKeep } from './retention.js';
-import type { Verdict } from './destination.js';
-import { timeZone } from './schedule.js';
-import { VERIFY_SECONDS } from './verification.js';
+import type { BackupReport, MirrorReport, TransferProgress } from './common/backup-report.js';
+import { vanishedText } from './common/damage-text.js';
+import type { Backup } from './common/definitions.js';
+import { type CheckResult, incompleteOf } from './common/results.js';
+import { formatKeep } from './common/retention.js';
+import type { Verdict } from './destinations/destination.js';
+import { unchangedAt } from './run/idle-runs.js';
+import { VERIFY_SECONDS } from './run/verification.js';
 
 export function backupReport(backup: Backup, nowSeconds: number, running: TransferProgress | null): BackupReport {
   const { everySeconds = null, keep, createdSeconds, lastGood = null } = backup;
   const { timeOfDay, awaySeconds, massChange, freeSpace, keyFile } = backup;
   const ageMax = awaySeconds ?? 2 * (everySeconds ?? Infinity);
+  const unchangedSeconds = unchangedAt(backup);
   return {
     name: backup.name,
     target: backup.target.address,
@@ -27,8 +30,9 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     limit_bytes_per_second: backup.limit ?? null,
     created_at: createdSeconds,
     last_good: lastGood,
+    ...(unchangedSeconds !== undefined && { unchanged_at: unchangedSeconds }),
     last_failure: backup.lastFailure ?? null,
-    overdue: nowSeconds - (lastGood?.at ?? createdSeconds) > ageMax,
+    overdue: nowSeconds - (unchangedSeconds ?? lastGood?.at ?? createdSeconds) > ageMax,
     running,
     damage: backup.damage ?? null,
     risks: backup.risks ?? [],
@@ -38,17 +42,19 @@ export function backupReport(backup: Backup, nowSeconds: number, running: Transf
     accounts: backup.accounts,
     expire_others: backup.expiresOthers,
     change_guard: backup.guardsChanges !== false,
-    ...(timeOfDay !== undefined && { time_of_day: timeOfDay, time_zone: timeZone() }),
+    ...(timeOfDay !== undefined && { time_of_day: timeOfDay, time_zone: localZoneName(nowSeconds * 1000) }),
     ...(awaySeconds !== undefined && { away_seconds: awaySeconds, is_away: backup.isAway === true }),
     ...(massChange && { mass_change: massChange.report }),
+    ...(backup.vanishedPoints && { vanished_points: backup.vanishedPoints }),
     ...(freeSpace && { free_space: freeSpace }),
     ...(keyFile && { key_file: { path: keyFile.path, is_replaced: keyFile.isReplaced === true } }),
   };
 }
 
 export function checkResult(
-  { path }: Backup,
+  { name, path, vanishedPoints }: Backup,
   { points, readBytes, problems, damaged, repaired, risks }: Verdict,
+  pool: string,
 ): CheckResult {
   const summary =
     damaged.length === 0
@@ -56,11 +62,12 @@ export function checkResult(
       : [`These points do not restore completely: ${damaged.map(({ point }) => point).join(', ')}.`];
   const messages = (isCertain: boolean): string[] =>
     risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
+  const vanished = vanishedText({ name, vanished_points: vanishedPoints }, pool) ?? [];
   return {
     points,
     read_bytes: readBytes,
     repaired_objects: repaired,
-    notes: messages(false),
+    notes: messages(false).concat(vanished),
     problems: [...problems, ...messages(true), ...summary],
     damaged_points: damaged.map(({ point, missing }) => ({ point, ...incompleteOf(path, [missing]) })),
   };

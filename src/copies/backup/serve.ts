@@ -28,13 +28,13 @@ import {
   keptDefinitions,
   stateAt,
   parseDefinitions,
-} from './carried-definitions.js';
-import { Definitions } from './definitions.js';
-import { type Holding, lastCopies } from './last-copies.js';
-import type { ServeResult } from './results.js';
-import { expiredPoints, parseKeep, type Keep } from './retention.js';
-import { isOccupied } from './restore.js';
-import { isAmong, shown, type Site, stored, type Work } from './site.js';
+} from './common/carried-definitions.js';
+import { Definitions } from './common/definitions.js';
+import { type Holding, lastCopies } from './common/last-copies.js';
+import type { ServeResult } from './common/results.js';
+import { expiredPoints, parseKeep, type Keep } from './common/retention.js';
+import { isOccupied } from './restore/restore.js';
+import { isAmong, shown, type Site, stored, type Work } from './common/site.js';
 import { machineMark } from './ssh/machine-mark.js';
 import { applyStream, writeStream } from './streams.js';
 
@@ -191,6 +191,7 @@ export class ServedSession {
       state,
       snapshot: snapshot.name,
       isReceived,
+      purged: site.purgedPaths(snapshot, path),
     }));
     return {
       states,
@@ -409,7 +410,8 @@ export class ServedSession {
       definitions = await read(site, snapshot, path, request.accounts).catch(ignoreFailure);
     }
     const barriers = await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length);
-    return { definitions, barriers, isLimited: request.included !== undefined };
+    const top = await rowAt(stateAt(site, snapshot), stored(path));
+    return { definitions, barriers, isLimited: request.included !== undefined, isEmpty: top?.size === 0 };
   }
 
   async #outgoing(

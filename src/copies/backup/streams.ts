@@ -9,6 +9,8 @@ import { integer, text, uuid } from '../../base/data/schemas.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { checksum } from '../../base/native/checksums.js';
 import type { Transfer, TreeState } from '../../metadata/index/schema/mirror-rows.js';
+import { pathText } from '../../engine/history/mirrors/tree-states.js';
+import { startsWith } from '../../engine/history/snapshots/restore-run.js';
 import { isPresent, PRESENT_FILES, presentFiles } from '../../engine/namespace/api/present-files.js';
 import type { Incoming, Outgoing, Received } from '../../engine/namespace/api/mirrors.js';
 import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
@@ -16,9 +18,9 @@ import { isSamePosition, type Position, START } from '../../engine/namespace/api
 import type { BytePipe } from './transfer/byte-pipe.js';
 import { readChanges } from './transfer/pump.js';
 import { StreamReader, StreamWriter } from './stream/stream-format.js';
-import { incompleteOf, type ReceiveResult, type SendResult } from './results.js';
-import { recordSent } from './sent-bases.js';
-import { shown, type Site, stored, type Work } from './site.js';
+import { incompleteOf, type ReceiveResult, type SendResult } from './common/results.js';
+import { recordSent } from './common/sent-bases.js';
+import { shown, type Site, stored, type Work } from './common/site.js';
 
 interface Streamed {
   readonly outgoing: Outgoing;
@@ -165,11 +167,15 @@ export async function send(
   const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
   const accounts = sending.accounts ? await site.exportAccounts() : undefined;
   await writeStream({ outgoing, from, takesShares, accounts }, write, work);
+  const lacking = await site.pool.namespace.snapshots.exclusions.of(snapshot);
+  const excluded = lacking.filter((each) => startsWith(each, stored(path))).map(pathText);
   return {
     snapshot: snapshot.name,
     since: since?.name ?? null,
     path: shown(path),
     sent_bytes: sentBytes,
+    ...(excluded.length > 0 && { excluded }),
+    purged: site.purgedPaths(snapshot, path),
     ...incompleteOf(path, [outgoing.missing]),
   };
 }

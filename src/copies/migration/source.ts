@@ -1,16 +1,18 @@
 /**
  * Sends signed GET and HEAD requests to the source of a migration, and nothing else, so a migration cannot change its
- * source. It does not use the AWS SDK, which separates versions from delete markers in a listing and so loses their
- * order.
+ * source. It follows a bucket to its region, and words the failures for a source.
  */
+import { setMaxListeners } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse, type ErrnoName } from '../../base/errors.js';
-import { readBody, HttpClient } from '../../base/net/http.js';
-import { checkCopied, SHARED_READS } from '../../base/net/shared-reads.js';
-import { signHeaders } from '../../base/net/signing.js';
+import { httpFailure, readBody } from '../../base/net/http.js';
+import { CONNECT_MS } from '../../base/net/limits.js';
+import { checkCopied } from '../../base/net/shared-reads.js';
 import { pause } from '../../base/tasks/backoff.js';
+import { BucketHttp, type Call } from '../../data/disk/s3/bucket-http.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
+import { plainAttempt } from '../../data/disk/s3/requests.js';
 import { XML_BYTES_MAX } from '../../frontend/s3/protocol/limits.js';
 import { readXml, type XmlElement } from '../../frontend/s3/protocol/xml.js';
 import { renewedKeys, type SourceAccess } from './access.js';
@@ -70,8 +72,9 @@ export class Source {
   isSeaweedfs = false;
   pausesMs: readonly number[] = RETRY_PAUSES_MS;
   #url: URL;
-  /** By origin. Requests to an earlier endpoint may still be in progress. */
-  readonly #clients = new Map<string, HttpClient>();
+  /** By origin and region. Requests to an earlier endpoint may still be in progress. */
+  readonly #clients = new Map<string, BucketHttp>();
+  readonly #origins = new Set<string>();
   #region: string;
 
   private constructor(
@@ -82,6 +85,7 @@ export class Source {
   ) {
     this.#url = new URL(access.from);
     this.#region = access.region ?? 'us-east-1';
+    setMaxListeners(0, signal);
     signal.addEventListener('abort', () => this.#clients.forEach((client) => client.close()), { once: true });
   }
 
@@ -147,7 +151,7 @@ export class Source {
         { bucket: request.path.split('/')[1] ?? '', region, host },
         sentTo,
       );
-      if (url === undefined || (!this.#clients.has(url.origin) && this.#clients.size > REDIRECTS_MAX)) {
+      if (url === undefined || (!this.#origins.has(url.origin) && this.#origins.size > REDIRECTS_MAX)) {
         throw new Refusal(
           status,
           field('Code') ?? 'Redirect',
@@ -166,25 +170,42 @@ export class Source {
     throw new Refusal(status, field('Code') ?? '', field('Message') ?? '');
   }
 
-  async #exchange({ method, path, query = {}, headers = {}, acceptsGzip }: Request): Promise<IncomingMessage> {
-    const { accessKeyId: id, secretAccessKey: secret, sessionToken } = await this.keys();
+  async #exchange({ method, path, query = {}, headers, acceptsGzip }: Request): Promise<IncomingMessage> {
+    const encoding = acceptsGzip === true ? 'gzip' : undefined;
+    const call: Call = {
+      method: method ?? 'GET',
+      key: path.slice(1),
+      query,
+      headers: { ...headers, 'accept-encoding': encoding },
+    };
     this.signal.throwIfAborted();
-    const defined = (fields: NonNullable<Request['query']>): Map<string, string> =>
-      new Map(Object.entries(fields).filter((entry): entry is [string, string] => entry[1] !== undefined));
-    const signed = signHeaders(
-      method ?? 'GET',
-      { path, query: defined(query) },
-      defined({ ...headers, host: this.#url.host, 'x-amz-security-token': sessionToken }),
-      { key: { id, secret }, region: this.#region, startSeconds: this.clock.now().seconds },
-    );
-    const sent = { ...Object.fromEntries(signed.headers), ...(acceptsGzip === true && { 'accept-encoding': 'gzip' }) };
-    const options = { method, path: signed.url, headers: sent, maxHeaderSize: HEADER_BYTES_MAX };
-    const client =
-      this.#clients.get(this.#url.origin) ?? new HttpClient(this.#url, { ca: this.access.ca, onread: SHARED_READS });
-    this.#clients.set(this.#url.origin, client);
-    return client.send({ ...options, silenceMs: SILENCE_MS }).catch((thrown: unknown) => {
-      throw this.#unreachable(asOperatingError(thrown));
-    });
+    try {
+      return await this.#client().exchange(call, plainAttempt(this.signal));
+    } catch (thrown) {
+      this.signal.throwIfAborted();
+      throw this.#unreachable(httpFailure(thrown));
+    }
+  }
+
+  /** Its URL is the server's root, so the key of a call begins with the bucket. */
+  #client(): BucketHttp {
+    const { origin } = this.#url;
+    const name = `${origin} ${this.#region}`;
+    const known = this.#clients.get(name);
+    if (known !== undefined) return known;
+    const access = {
+      address: origin,
+      region: this.#region,
+      ca: this.access.ca,
+      url: () => Promise.resolve(new URL(origin)),
+      keys: this.keys,
+      limits: { silenceMs: SILENCE_MS, connectMs: CONNECT_MS },
+      headerBytesMax: HEADER_BYTES_MAX,
+    };
+    const client = new BucketHttp(access, this.clock);
+    this.#clients.set(name, client);
+    this.#origins.add(origin);
+    return client;
   }
 
   #unreachable(error: OperatingError): OperatingError {

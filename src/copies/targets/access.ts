@@ -7,7 +7,7 @@ import { about, flag, type Infer, integer, text } from '../../base/data/schemas.
 import { refuse } from '../../base/errors.js';
 import { normaliseStoreAddress, parseStoreAddress } from '../../data/disk/s3/address.js';
 import type { TargetRow } from '../../engine/namespace/api/outbox.js';
-import { credentialsSchema } from '../backup/definitions.js';
+import { credentialsSchema } from '../backup/common/definitions.js';
 import { BATCH_MAX } from './limits.js';
 
 const short = v.pipe(text, v.nonEmpty(), v.maxLength(8192));

@@ -2,9 +2,13 @@
  * Gives a copy the tags and the lock of its source. It first reads what the target has, because some servers ignore
  * what they cannot hold.
  */
-import * as s3 from '@aws-sdk/client-s3';
 import { asOperatingError, type OperatingError, refuse } from '../../base/errors.js';
+import { escapeXml } from '../../base/values/xml-text.js';
+import { dateMsOf } from '../../data/disk/s3/answers.js';
+import { type Answer, type Call, withDocument } from '../../data/disk/s3/bucket-http.js';
+import { settingCall } from '../../data/disk/s3/bucket-settings.js';
 import { isTransient, statusOf } from '../../data/disk/s3/failures.js';
+import { retentionCall } from '../../data/disk/s3/object-versions.js';
 import { objectTags } from '../../frontend/s3/protocol/tags.js';
 import type { Retention } from '../../engine/namespace/api/locks.js';
 import type { ObjectInfo } from '../../engine/namespace/api/object-store.js';
@@ -12,8 +16,9 @@ import type { ObjectInfo } from '../../engine/namespace/api/object-store.js';
 export const MODES = { governance: 'GOVERNANCE', compliance: 'COMPLIANCE' } as const;
 
 export interface Copy {
-  readonly name: { readonly Bucket: string; readonly Key: string; readonly VersionId: string | undefined };
-  readonly call: <T>(send: (sdk: s3.S3Client, options: { abortSignal: AbortSignal }) => Promise<T>) => Promise<T>;
+  readonly key: string;
+  readonly versionId: string | undefined;
+  readonly ask: (call: Call) => Promise<Answer>;
 }
 
 /** The server, or this bucket of it, does not offer what a request has asked for. */
@@ -22,7 +27,7 @@ export function isUnsupported(error: OperatingError): boolean {
   return error.code === 'EIO' && !isTransient(error) && [400, 405, 501].includes(statusOf(error) ?? 0);
 }
 
-/** The SDK and some servers keep whole seconds, so the end is rounded up. */
+/** Some servers keep whole seconds, so the end is rounded up. */
 export function inForce(retention: Retention | undefined, nowMs: number): Retention | undefined {
   return retention !== undefined && retention.untilMs > nowMs
     ? { ...retention, untilMs: 1000 * Math.ceil(retention.untilMs / 1000) }
@@ -34,30 +39,33 @@ function unknownIfDenied(thrown: unknown): undefined {
   if (statusOf(asOperatingError(thrown)) !== 403) throw thrown;
 }
 
-export async function copyTags({ name, call }: Copy, { metadata }: ObjectInfo): Promise<void> {
-  const TagSet = objectTags(metadata).map(([Key, Value]) => ({ Key, Value }));
+export async function copyTags({ key, versionId, ask }: Copy, { metadata }: ObjectInfo): Promise<void> {
+  const tags = objectTags(metadata);
+  const tagging = { key, query: { versionId, tagging: '' } };
   const isSame = async (): Promise<boolean | undefined> => {
-    const found = await call((sdk, options) => sdk.send(new s3.GetObjectTaggingCommand(name), options)).catch(
-      unknownIfDenied,
-    );
-    const there = new Map(found?.TagSet?.map(({ Key, Value = '' }) => [Key, Value]));
-    return found && there.size === TagSet.length && TagSet.every(({ Key, Value }) => there.get(Key) === Value);
+    const found = await ask({ ...tagging, method: 'GET' }).catch(unknownIfDenied);
+    const elements = found?.document?.first('TagSet')?.all('Tag') ?? [];
+    const there = new Map(elements.map((tag) => [tag.textOf('Key'), tag.textOf('Value') ?? '']));
+    return found && there.size === tags.length && tags.every(([name, value]) => there.get(name) === value);
   };
   try {
     if ((await isSame()) === true) return;
-    if (TagSet.length === 0) {
-      await call((sdk, options) => sdk.send(new s3.DeleteObjectTaggingCommand(name), options));
+    if (tags.length === 0) {
+      await ask({ ...tagging, method: 'DELETE' });
     } else {
-      await call((sdk, options) => sdk.send(new s3.PutObjectTaggingCommand({ ...name, Tagging: { TagSet } }), options));
+      const elements = tags.map(
+        ([name, value]) => `<Tag><Key>${escapeXml(name)}</Key><Value>${escapeXml(value)}</Value></Tag>`,
+      );
+      await ask(await withDocument({ ...tagging, method: 'PUT' }, 'Tagging', `<TagSet>${elements.join('')}</TagSet>`));
     }
   } catch (thrown) {
-    if (TagSet.length > 0 || !isUnsupported(asOperatingError(thrown))) throw thrown;
+    if (tags.length > 0 || !isUnsupported(asOperatingError(thrown))) throw thrown;
   }
 }
 
 /** It never shortens or weakens a retention. @param isNew the copy cannot have a legal hold that must be lifted */
 export async function copyLock(
-  { name, call }: Copy,
+  { key, versionId, ask }: Copy,
   lock: ObjectInfo['lock'],
   nowMs: number,
   isNew: boolean,
@@ -65,30 +73,25 @@ export async function copyLock(
   const wanted = inForce(lock.retention, nowMs);
   // SeaweedFS stores and shows a lock in any bucket, but enforces it only with Object Lock.
   if (wanted !== undefined || lock.legalHold) {
-    await call((sdk, options) =>
-      sdk.send(new s3.GetObjectLockConfigurationCommand({ Bucket: name.Bucket }), options),
-    ).catch((thrown: unknown) =>
+    await ask(settingCall('object-lock')).catch((thrown: unknown) =>
       statusOf(asOperatingError(thrown)) === 404
         ? refuse('ENOTSUP', 'the bucket has no Object Lock')
         : unknownIfDenied(thrown),
     );
   }
-  const found = await call((sdk, options) => sdk.send(new s3.HeadObjectCommand(name), options)).catch(unknownIfDenied);
-  if (lock.legalHold !== (found?.ObjectLockLegalHoldStatus === 'ON') || (found === undefined && !isNew)) {
-    const LegalHold = { Status: lock.legalHold ? 'ON' : 'OFF' } as const;
-    await call((sdk, options) => sdk.send(new s3.PutObjectLegalHoldCommand({ ...name, LegalHold }), options));
+  const found = await ask({ method: 'HEAD', key, query: { versionId } }).catch(unknownIfDenied);
+  const shown = (name: string): string | undefined => found?.headers[`x-amz-object-lock-${name}`]?.toString();
+  if (lock.legalHold !== (shown('legal-hold') === 'ON') || (found === undefined && !isNew)) {
+    const call = { method: 'PUT', key, query: { versionId, 'legal-hold': '' } } as const;
+    await ask(await withDocument(call, 'LegalHold', `<Status>${lock.legalHold ? 'ON' : 'OFF'}</Status>`));
   }
-  const foundMs = found?.ObjectLockRetainUntilDate?.getTime() ?? 0;
-  const isStrict = found?.ObjectLockMode === 'COMPLIANCE' && foundMs > nowMs;
+  const foundMs = dateMsOf(shown('retain-until-date')) ?? 0;
+  const isStrict = shown('mode') === 'COMPLIANCE' && foundMs > nowMs;
   if (wanted === undefined || (wanted.untilMs <= foundMs && (isStrict || wanted.mode === 'governance'))) return;
-  const Retention = {
-    Mode: MODES[isStrict ? 'compliance' : wanted.mode],
-    RetainUntilDate: new Date(Math.max(wanted.untilMs, foundMs)),
-  };
+  const mode = MODES[isStrict ? 'compliance' : wanted.mode];
+  const untilSeconds = Math.ceil(Math.max(wanted.untilMs, foundMs) / 1000);
   // Even the change from governance to compliance mode counts as a bypass.
-  const BypassGovernanceRetention =
-    (found?.ObjectLockMode === 'GOVERNANCE' && Retention.Mode === 'COMPLIANCE') || undefined;
-  await call((sdk, options) =>
-    sdk.send(new s3.PutObjectRetentionCommand({ ...name, Retention, BypassGovernanceRetention }), options),
-  );
+  const bypasses = shown('mode') === 'GOVERNANCE' && mode === 'COMPLIANCE';
+  const headers = { 'x-amz-bypass-governance-retention': bypasses ? 'true' : undefined };
+  await ask(await retentionCall({ key, query: { versionId }, headers }, mode, untilSeconds));
 }

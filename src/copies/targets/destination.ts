@@ -3,20 +3,28 @@
  * ETag.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
-import { ClientRequest } from 'node:http';
-import { Readable } from 'node:stream';
 import { setMaxListeners } from 'node:events';
-import * as s3 from '@aws-sdk/client-s3';
 import type { Clock } from '../../base/async/clock.js';
 import { md5Of } from '../../base/crypto/md5.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { readBody } from '../../base/net/http.js';
+import { sha256 } from '../../base/net/signing.js';
 import { retry } from '../../base/tasks/backoff.js';
+import { escapeXml } from '../../base/values/xml-text.js';
 import { parseStoreAddress } from '../../data/disk/s3/address.js';
+import { accessOf, LazySdk } from '../../data/disk/s3/bucket-access.js';
+import { type Answer, BucketHttp, type Call, withDocument } from '../../data/disk/s3/bucket-http.js';
+import { settingCall } from '../../data/disk/s3/bucket-settings.js';
 import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
-import { isTransient, storeFailure, statusOf, StoreError } from '../../data/disk/s3/failures.js';
+import {
+  isTransient,
+  isUnsupported as lacksCall,
+  storeFailure,
+  statusOf,
+  StoreError,
+} from '../../data/disk/s3/failures.js';
 import { CONTINUE_BYTES_MIN } from '../../data/disk/s3/limits.js';
-import { createSdkClient } from '../../data/disk/s3/sdk-client.js';
-import { awaitContinue } from '../../data/disk/s3/upload-body.js';
+import { plainAttempt } from '../../data/disk/s3/requests.js';
 import { REPLICA_HEADER } from '../../frontend/s3/events/cause.js';
 import { metadataHeaders, TAG_COUNT } from '../../frontend/s3/calls/metadata.js';
 import { copiedTags, objectTags } from '../../frontend/s3/protocol/tags.js';
@@ -26,40 +34,23 @@ import type { ObjectInfo, ObjectReader } from '../../engine/namespace/api/object
 import { type Copy, copyLock, copyTags, inForce, isUnsupported, MODES } from './copy-settings.js';
 import { COMPLETION_SILENCE_MS, PART_ATTEMPTS_MAX, PART_BACKOFF, PART_BYTES, PARTS_MAX, SILENCE_MS } from './limits.js';
 import { Watchdog } from './sender.js';
+import { StreamedBody } from './streamed-body.js';
 
 type Headers = Readonly<Record<string, string>>;
-type Next = (call: never) => Promise<never>;
-interface Command {
-  readonly middlewareStack: {
-    add(middleware: (next: Next) => Next, options: { step: 'build' } | { step: 'deserialize' }): void;
-  };
+
+/** The request for an object or a part, without its body. */
+interface Upload {
+  readonly key: string;
+  readonly query?: Headers;
+  readonly headers?: Headers;
 }
 
+/** It keeps a pool from sending a copy back. */
+const AS_REPLICA = { [REPLICA_HEADER]: 'true' };
+/** An answer with one of these comes from an S3 server. */
+const DELETION_HEADERS = ['x-amz-delete-marker', 'x-amz-request-id', 'x-amzn-requestid', 'x-amzn-request-id'];
 const UNLIKE_A_PATH = /^\/|\/\/|\\|(^|\/)\.\.?(\/|$)/;
 const NOT_ASCII = /[\u0080-\uffff]/;
-
-/**
- * The SDK signs a header as UTF-8, and Node sends one byte for each character. The values are therefore converted after
- * the signing.
- */
-function withHeaders<C>(command: C, headers: Headers): C {
-  const edit = (change: (all: Record<string, string>) => void) => (next: Next) => (call: never) => {
-    change((call as { request: { headers: Record<string, string> } }).request.headers);
-    return next(call);
-  };
-  const { middlewareStack } = command as Command;
-  middlewareStack.add(
-    edit((all) => Object.assign(all, headers, { [REPLICA_HEADER]: 'true' })),
-    { step: 'build' },
-  );
-  const toBytes = (all: Record<string, string>): void => {
-    for (const [name, value] of Object.entries(headers)) {
-      if (NOT_ASCII.test(value)) all[name] = Buffer.from(value).toString('latin1');
-    }
-  };
-  middlewareStack.add(edit(toBytes), { step: 'deserialize' });
-  return command;
-}
 
 /**
  * Bytes that are no UTF-8 cannot be signed, and servers disagree on the signature of Unicode's spaces. Such a value
@@ -67,41 +58,13 @@ function withHeaders<C>(command: C, headers: Headers): C {
  */
 function headerText(value: string): string {
   const bytes = Buffer.from(value, 'latin1');
-  if (isUtf8(bytes) && !/[^\S \t]|\u0085/.test(bytes.toString())) return bytes.toString();
+  if (isUtf8(bytes) && !/[^\S \t]|\u0085/.test(bytes.toString())) return value;
   return `=?${isUtf8(bytes) ? 'UTF-8' : 'ISO-8859-1'}?B?${bytes.toString('base64')}?=`;
 }
 
 /** A piece of a reader is valid only until the next one. */
 async function* copiesOf(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer, void, undefined> {
   for await (const piece of pieces) yield Buffer.from(piece);
-}
-
-/** It waits for "100 Continue", which the SDK does not do with our own agents. */
-class StreamedBody extends Readable {
-  constructor(
-    private readonly pieces: AsyncGenerator<Buffer, void, undefined>,
-    private readonly watchdog: Watchdog,
-    private readonly clock: Clock,
-  ) {
-    super({ highWaterMark: 1 });
-  }
-
-  /** The SDK calls this with its request, which it exposes in no other way. */
-  override pipe<T extends NodeJS.WritableStream>(request: T, options?: { end?: boolean | undefined }): T {
-    if (!(request instanceof ClientRequest)) return super.pipe(request, options);
-    void awaitContinue(request, this.clock, this.watchdog.progress).then((isWanted) => {
-      if (isWanted && !request.destroyed) super.pipe(request, options);
-    });
-    return request;
-  }
-
-  override _read(): void {
-    this.watchdog.progress();
-    this.pieces.next().then(
-      ({ value }) => this.push(value ?? null),
-      (error: unknown) => this.watchdog.abort(unreadable(error)),
-    );
-  }
 }
 
 /** Another attempt at this version would fail again, but other versions may succeed. */
@@ -113,8 +76,8 @@ function unreadable(thrown: unknown): OperatingError {
 }
 
 export class Destination {
-  readonly #sdk: s3.S3Client;
-  readonly #bucket: string;
+  readonly #sdk: LazySdk;
+  readonly #http: BucketHttp;
   readonly #prefix: string;
   readonly #closing = new AbortController();
 
@@ -125,40 +88,32 @@ export class Destination {
     private readonly clock: Clock,
   ) {
     const parsed = parseStoreAddress(address);
-    this.#sdk = createSdkClient(address, parsed, ca, keys);
-    this.#bucket = parsed.bucket;
+    const given = { address, parsed, ca, keys };
+    this.#sdk = new LazySdk(given);
+    this.#http = new BucketHttp(accessOf(given, this.#sdk));
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
-    this.#sdk.middlewareStack.add(
-      (next) => async (call) => {
-        const result = await next(call);
-        if (isPage(call.request as HttpMessage, result.response as HttpMessage)) throw this.#unproven();
-        return result;
-      },
-      { step: 'build' },
-    );
     setMaxListeners(0, this.#closing.signal);
   }
 
   close(): void {
     this.#closing.abort();
-    this.#sdk.destroy();
+    this.#http.close();
+    this.#sdk.close();
   }
 
   async isVersioned(): Promise<boolean> {
-    const { Status } = await this.#call((options) =>
-      this.#sdk.send(new s3.GetBucketVersioningCommand({ Bucket: this.#bucket }), options),
-    );
-    return Status === 'Enabled';
+    const answer = await this.#ask(settingCall('versioning')).catch((thrown: unknown) => {
+      if (!lacksCall(asOperatingError(thrown))) throw thrown;
+    });
+    return answer?.document?.textOf('Status') === 'Enabled';
   }
 
   /** Returns the id of the delete marker, like `put`. */
   async markDeleted(key: string): Promise<string> {
     await this.#checkKey(key, 0);
-    const command = withHeaders(new s3.DeleteObjectCommand(this.#place(key)), {});
-    const answer = await this.#call((options) => this.#sdk.send(command, options));
-    if (answer.$metadata.httpStatusCode !== 204 && (answer.DeleteMarker ?? answer.$metadata.requestId) === undefined) {
-      throw this.#unproven();
-    }
+    const answer = await this.#ask({ method: 'DELETE', key: this.#prefix + key, headers: AS_REPLICA });
+    const isConfirmed = answer.status === 204 || DELETION_HEADERS.some((name) => name in answer.headers);
+    if (!isConfirmed) throw this.#unproven();
     return idOf(answer);
   }
 
@@ -176,40 +131,38 @@ export class Destination {
 
   async #put(reader: ObjectReader, headers: Headers): Promise<string> {
     const { info } = reader;
-    const place = this.#place(reader.info.key);
+    const key = this.#prefix + info.key;
     const sizes = await partSizes(reader);
     if (sizes === undefined) {
-      const md5 = /^[\da-f]{32}$/.test(info.etag) ? Buffer.from(info.etag, 'hex').toString('base64') : undefined;
-      const put = async (content: Content, more: Headers, options: SendOptions): Promise<s3.PutObjectOutput> => {
-        const answer = await this.#sdk.send(
-          withHeaders(new s3.PutObjectCommand({ ...place, ...content }), { ...headers, ...more }),
-          options,
-        );
-        await this.#checkStored(info, answer, content.ContentMD5);
-        return answer;
-      };
-      return idOf(await this.#upload(reader, { start: 0, end: info.size, md5 }, put));
+      const known = /^[\da-f]{32}$/.test(info.etag) ? Buffer.from(info.etag, 'hex').toString('base64') : undefined;
+      const { answer, md5 } = await this.#upload(reader, { start: 0, end: info.size, md5: known }, { key, headers });
+      await this.#checkStored(info, answer, md5);
+      return idOf(answer);
     }
-    const create = withHeaders(new s3.CreateMultipartUploadCommand(place), headers);
-    const upload = { ...place, UploadId: (await this.#call((options) => this.#sdk.send(create, options))).UploadId };
-    if (upload.UploadId === undefined) throw this.#unproven();
+    const { uploadId } = await this.#beginUpload(key, { ...headers, ...AS_REPLICA });
     try {
-      const complete = new s3.CompleteMultipartUploadCommand({
-        ...upload,
-        MultipartUpload: { Parts: await this.#parts(reader, upload, sizes) },
-      });
-      const answer = await this.#call(
-        (options) => this.#sdk.send(withHeaders(complete, {}), options),
-        COMPLETION_SILENCE_MS,
-      );
-      if (answer.ETag === undefined) throw this.#unproven();
+      const parts = await this.#parts(reader, key, uploadId, sizes);
+      const call = { method: 'POST', key, query: { uploadId }, headers: AS_REPLICA } as const;
+      const complete = await withDocument(call, 'CompleteMultipartUpload', parts.join(''));
+      const answer = await this.#ask(complete, COMPLETION_SILENCE_MS);
+      if (answer.document?.first('ETag') === undefined) throw this.#unproven();
       return idOf(answer);
     } catch (error) {
-      await this.#call((options) => this.#sdk.send(new s3.AbortMultipartUploadCommand(upload), options)).catch(
-        ignoreFailure,
-      );
+      await this.#abortUpload(key, uploadId);
       throw error;
     }
+  }
+
+  /** Resolves also with the key as the server has read it. */
+  async #beginUpload(key: string, headers: Headers): Promise<{ uploadId: string; readKey: string | undefined }> {
+    const { document } = await this.#ask({ method: 'POST', key, query: { uploads: '' }, headers });
+    const uploadId = document?.textOf('UploadId');
+    if (uploadId === undefined) throw this.#unproven();
+    return { uploadId, readKey: document?.textOf('Key') };
+  }
+
+  async #abortUpload(key: string, uploadId: string): Promise<void> {
+    await this.#ask({ method: 'DELETE', key, query: { uploadId } }).catch(ignoreFailure);
   }
 
   /** Makes sure that a copy has the tags and the lock of its source, and returns what the target cannot hold. */
@@ -218,8 +171,7 @@ export class Destination {
     id: string,
     { hasLocks, isNew }: { hasLocks: boolean; isNew: boolean },
   ): Promise<Lack[]> {
-    const name = { ...this.#place(info.key), VersionId: id || undefined };
-    const copy: Copy = { name, call: (send) => this.#call((options) => send(this.#sdk, options)) };
+    const copy: Copy = { key: this.#prefix + info.key, versionId: id || undefined, ask: (call) => this.#ask(call) };
     const { lock } = info;
     const nowMs = toMs(this.clock.now());
     const lacks: Lack[] = [];
@@ -239,19 +191,14 @@ export class Destination {
   /**
    * An ETag that is not the MD5, as of a server that encrypts, counts only if the server then shows the object with it.
    */
-  async #checkStored(
-    { key, size }: ObjectInfo,
-    { ETag, VersionId, ServerSideEncryption }: s3.PutObjectOutput,
-    md5 = '',
-  ): Promise<void> {
-    if (ETag === undefined) throw this.#unproven();
-    if (ServerSideEncryption !== undefined || ETag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'))) {
-      return;
-    }
-    const found = await this.#call((options) =>
-      this.#sdk.send(new s3.HeadObjectCommand({ ...this.#place(key), VersionId }), options),
-    );
-    if (found.ETag !== ETag || found.ContentLength !== size) throw this.#unproven();
+  async #checkStored({ key, size }: ObjectInfo, { headers }: Answer, md5: string): Promise<void> {
+    const { etag } = headers;
+    if (etag === undefined) throw this.#unproven();
+    const isMd5 = etag.toLowerCase().includes(Buffer.from(md5, 'base64').toString('hex'));
+    if (isMd5 || 'x-amz-server-side-encryption' in headers) return;
+    const query = { versionId: headers['x-amz-version-id']?.toString() };
+    const found = await this.#ask({ method: 'HEAD', key: this.#prefix + key, query });
+    if (found.headers.etag !== etag || Number(found.headers['content-length']) !== size) throw this.#unproven();
   }
 
   /**
@@ -262,15 +209,10 @@ export class Destination {
   async #checkKey(key: string, size: number): Promise<void> {
     if (!UNLIKE_A_PATH.test(key) && !(key.endsWith('/') && size > 0)) return;
     const keeps = async (tried: string): Promise<boolean> => {
-      const place = this.#place(tried);
-      const { Key, UploadId } = await this.#call((options) =>
-        this.#sdk.send(new s3.CreateMultipartUploadCommand(place), options),
-      );
-      if (UploadId === undefined) throw this.#unproven();
-      await this.#call((options) =>
-        this.#sdk.send(new s3.AbortMultipartUploadCommand({ ...place, UploadId }), options),
-      ).catch(ignoreFailure);
-      return Key === place.Key;
+      const whole = this.#prefix + tried;
+      const { uploadId, readKey } = await this.#beginUpload(whole, {});
+      await this.#abortUpload(whole, uploadId);
+      return readKey === whole;
     };
     const isKept = await keeps(`${key}//x`).catch((thrown: unknown) => {
       if (!isUnsupported(asOperatingError(thrown))) throw thrown;
@@ -295,10 +237,6 @@ export class Destination {
     );
   }
 
-  #place(key: string): { Bucket: string; Key: string } {
-    return { Bucket: this.#bucket, Key: this.#prefix + key };
-  }
-
   #headersOf(info: ObjectInfo, storageClass: string | undefined): Headers {
     const retention = inForce(info.lock.retention, toMs(this.clock.now()));
     const all = {
@@ -312,93 +250,91 @@ export class Destination {
       'x-amz-object-lock-legal-hold': info.lock.legalHold ? 'ON' : undefined,
     };
     return Object.fromEntries(
-      Object.entries(all).flatMap(([name, value]) => (value === undefined ? [] : [[name, headerText(value)]])),
+      Object.entries(all).flatMap(([name, value]) => (value === undefined ? [] : [[name, headerText(String(value))]])),
     );
   }
 
-  async #parts(
-    reader: ObjectReader,
-    upload: s3.AbortMultipartUploadRequest,
-    sizes: readonly number[],
-  ): Promise<s3.CompletedPart[]> {
-    const parts: s3.CompletedPart[] = [];
+  /** Returns the elements that name the parts in the completion. */
+  async #parts(reader: ObjectReader, key: string, uploadId: string, sizes: readonly number[]): Promise<string[]> {
+    const parts: string[] = [];
     const mayRetry = (thrown: unknown, failures: number): boolean =>
       isTransient(asOperatingError(thrown)) && failures < PART_ATTEMPTS_MAX;
     for (let start = 0; parts.length < sizes.length;) {
-      const PartNumber = parts.length + 1;
+      const partNumber = String(parts.length + 1);
       const end = start + (sizes[parts.length] ?? 0);
-      const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.UploadPartCommandOutput> =>
-        this.#sdk.send(withHeaders(new s3.UploadPartCommand({ ...upload, PartNumber, ...content }), more), options);
-      const { ETag } = await retry(this.clock, PART_BACKOFF, () => this.#upload(reader, { start, end }, put), mayRetry);
-      parts.push({ PartNumber, ETag });
+      const upload = () => this.#upload(reader, { start, end }, { key, query: { partNumber, uploadId } });
+      const { answer } = await retry(this.clock, PART_BACKOFF, upload, mayRetry);
+      parts.push(
+        `<Part><ETag>${escapeXml(answer.headers.etag ?? '')}</ETag><PartNumber>${partNumber}</PartNumber></Part>`,
+      );
       start = end;
     }
     return parts;
   }
 
   /** Sends a range with its MD5. A large one is read twice if that is not known, and is never all in memory. */
-  async #upload<T>(
+  async #upload(
     reader: ObjectReader,
-    { start, end, md5 }: { readonly start: number; readonly end: number; readonly md5?: string | undefined },
-    send: (content: Content, headers: Headers, options: SendOptions) => Promise<T>,
-  ): Promise<T> {
+    { start, end, md5: known }: { readonly start: number; readonly end: number; readonly md5?: string | undefined },
+    upload: Upload,
+  ): Promise<{ answer: Answer; md5: string }> {
     const { clock } = this;
     const failRead = (thrown: unknown): Promise<never> => Promise.reject(unreadable(thrown));
-    const ContentLength = end - start;
-    if (ContentLength < CONTINUE_BYTES_MIN) {
-      const gather = async (): Promise<Buffer> => {
-        const pieces: Buffer[] = [];
-        for await (const piece of copiesOf(reader.read(start, end))) pieces.push(piece);
-        return Buffer.concat(pieces);
-      };
-      const Body = await gather().catch(failRead);
-      const ContentMD5 = await md5Of([Body], clock);
-      return this.#call((options) => send({ Body, ContentLength, ContentMD5 }, {}, options));
+    const bytes = end - start;
+    const call = { ...upload, method: 'PUT' } as const;
+    const headers = { ...upload.headers, ...AS_REPLICA };
+    if (bytes < CONTINUE_BYTES_MIN) {
+      const content = await readBody(copiesOf(reader.read(start, end))).catch(failRead);
+      const md5 = await md5Of([content], clock);
+      const body = new StreamedBody([content], bytes, clock);
+      const answer = await this.#ask({
+        ...call,
+        headers: { ...headers, 'content-md5': md5 },
+        body,
+        sha256: sha256(content),
+      });
+      return { answer, md5 };
     }
-    const ContentMD5 = md5 ?? (await md5Of(reader.read(start, end), clock, this.#closing.signal).catch(failRead));
+    const md5 = known ?? (await md5Of(reader.read(start, end), clock, this.#closing.signal).catch(failRead));
+    // With an expectation, Node would encode the bytes of the other headers as UTF-8 again.
+    const expect = Object.values(headers).some((value) => NOT_ASCII.test(value)) ? undefined : '100-continue';
     const pieces = copiesOf(reader.read(start, end));
+    const body = new StreamedBody(pieces, bytes, clock);
     try {
-      return await this.#call((options, watchdog) =>
-        send(
-          { Body: new StreamedBody(pieces, watchdog, clock), ContentLength, ContentMD5 },
-          { Expect: '100-continue' },
-          options,
-        ),
-      );
+      const answer = await this.#ask({ ...call, headers: { ...headers, 'content-md5': md5, expect }, body });
+      return { answer, md5 };
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      throw body.readFailure === undefined ? error : unreadable(body.readFailure);
     } finally {
       await pieces.return();
     }
   }
 
-  #call<T>(send: (options: SendOptions, watchdog: Watchdog) => Promise<T>, limitMs = SILENCE_MS): Promise<T> {
+  async #ask(call: Call, limitMs = SILENCE_MS): Promise<Answer> {
     const watchdog = new Watchdog(this.clock, limitMs, this.#closing.signal);
-    const sent = send({ abortSignal: watchdog.signal }, watchdog);
-    return watchdog.guard(sent.catch((thrown: unknown) => Promise.reject(storeFailure(thrown, this.address))));
+    const asked = this.#http.ask(call, plainAttempt(watchdog.signal, watchdog.progress));
+    const answer = await watchdog.guard(
+      asked.catch((thrown: unknown) => Promise.reject(storeFailure(thrown, this.address))),
+    );
+    if (isPage(call, answer)) throw this.#unproven();
+    return answer;
   }
 }
 
-interface HttpMessage {
-  readonly method?: string;
-  readonly statusCode?: number;
-  readonly headers: Partial<Headers>;
-}
-
 /** S3 answers with XML or with nothing, except that a HEAD has the type of its object. */
-function isPage({ method }: HttpMessage, { statusCode, headers }: HttpMessage): boolean {
-  if (method === 'HEAD' || statusCode === 204 || headers['content-length'] === '0' || 'x-amz-request-id' in headers) {
+function isPage({ method }: Call, { status, headers, document }: Answer): boolean {
+  if (method === 'GET' && document === undefined) return true;
+  if (method === 'HEAD' || status === 204 || headers['content-length'] === '0' || 'x-amz-request-id' in headers) {
     return false;
   }
   return method === 'PUT' || /html|json/.test(headers['content-type'] ?? '');
 }
 
-type Content = Pick<s3.PutObjectCommandInput, 'Body' | 'ContentLength' | 'ContentMD5'>;
-
-interface SendOptions {
-  readonly abortSignal: AbortSignal;
+function idOf({ headers }: Answer): string {
+  const id = headers['x-amz-version-id']?.toString() ?? '';
+  return id === 'null' ? '' : id;
 }
-
-const idOf = ({ VersionId = '' }: { readonly VersionId?: string | undefined }): string =>
-  VersionId === 'null' ? '' : VersionId;
 
 /** Returns undefined if one request carries the version. */
 async function partSizes(reader: ObjectReader): Promise<number[] | undefined> {

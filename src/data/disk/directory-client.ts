@@ -43,6 +43,7 @@ const unlessMissing = ignoreCodes('ENOENT');
 
 export class DirectoryClient implements VersionedClient {
   readonly address: string;
+  readonly isLocal = true;
   readonly versions: Versions = {
     protection: async () => ({ isVersioned: false, hasLock: false }),
     list: noVersions,

@@ -19,6 +19,9 @@ import { backoffMs } from '../../base/tasks/backoff.js';
 import type { DiskHealth, Disk } from './device/disk.js';
 import type { DiskState, SetMember, DiskSet } from './disk-set.js';
 import type { Member } from './identity/membership.js';
+import { readSuperblock } from './identity/superblock-file.js';
+import { SUPERBLOCK_FILE } from './identity/superblock.js';
+import { dropCache } from './device/media.js';
 import { ReserveFile } from './device/reserve-file.js';
 import { tryWriting } from './device/trial.js';
 import {
@@ -76,6 +79,8 @@ export class DiskWatch implements SetMember {
   #reserve: ReserveFile | undefined;
   #reason: OperatingError | undefined;
   #readOnly = false;
+  /** Whether the disk has shown that its device works since it became a read-only member. */
+  #hasReadMedia = false;
   #earlierErrors = 0;
   #checking: Promise<void> | undefined;
   /** A check that starts after the running one, for callers that need a current result. */
@@ -225,6 +230,7 @@ export class DiskWatch implements SetMember {
     this.#disk = disk;
     this.#reason = undefined;
     this.#readOnly = true;
+    this.#hasReadMedia = false;
     this.#returned = true;
     this.#host.changed(this);
   }
@@ -297,6 +303,7 @@ export class DiskWatch implements SetMember {
     this.#failures = 0;
     this.#disk = disk;
     this.#readOnly = readOnly;
+    this.#hasReadMedia = false;
     if (!readOnly) this.#keepReserve(disk);
     this.#reason = undefined;
     this.#onlineSinceMs = this.#host.clock.monotonicMs();
@@ -337,6 +344,7 @@ export class DiskWatch implements SetMember {
     try {
       await this.#limitLocal(disk, disk.probe(), 'a probe');
       if (this.#readOnly) {
+        if (!this.#hasReadMedia) await this.#limitLocal(disk, this.#readMedia(disk), 'a probe');
         await this.#tryAgain(disk);
       } else if (disk.writeRefusal) {
         const refusal = await disk.writeRefusal();
@@ -349,6 +357,16 @@ export class DiskWatch implements SetMember {
     } finally {
       this.#probingSinceMs = undefined;
     }
+  }
+
+  /**
+   * ext4 also becomes read-only when its device fails, and then answers from the caches. Such a disk must not count as
+   * readable, nor stay open, which prevents its unmount. It cannot be opened again once its superblock is uncached.
+   */
+  async #readMedia(disk: Disk): Promise<void> {
+    await dropCache(disk, SUPERBLOCK_FILE);
+    await readSuperblock(disk);
+    this.#hasReadMedia = true;
   }
 
   /** Makes a read-only member writable again if it accepts a trial write. */

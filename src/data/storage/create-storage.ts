@@ -29,6 +29,7 @@ import { geometryOf, recordSeeds, shardBytesOf } from './format/record.js';
 import { Rebuilder } from './operations/rebuilder.js';
 import type {
   BlobProfile,
+  ByteRange,
   ClassLayout,
   FoundRecord,
   ParityVerdict,
@@ -44,6 +45,8 @@ import type {
   SegmentFilter,
   InspectionDepth,
 } from './api/storage.js';
+import type { Protection } from './api/protection.js';
+import { blobProtection, newBlobProtection } from './disks/blob-protection.js';
 import type { BlobSource, RemoteContent } from './api/direct.js';
 import { sourceOf, storeFrom } from './direct/leases.js';
 import { synchronousCodec } from './codec/chunk-codec.js';
@@ -266,6 +269,27 @@ class BlobStorage implements Storage {
     return this.#runOn(location, () => this.#readability.isReadable(location, fresh));
   }
 
+  isRangeReadable(location: Location, range: ByteRange, bad: readonly number[]): Promise<boolean> {
+    return this.#runOn(location, () => this.#readability.isRangeReadable(location, range, bad));
+  }
+
+  doubtReadability(): void {
+    this.#readability.doubt();
+  }
+
+  protectionOf(location: Location, bad: readonly number[]): Protection {
+    return blobProtection(this.#pool, location, bad);
+  }
+
+  protectionOfNewBlob(storageClass: number): Protection {
+    return newBlobProtection(this.#pool, this.#pool.classes.get(storageClass));
+  }
+
+  get unavailableDisks(): DiskNumber[] {
+    const unavailable = this.#pool.space.dataMembers().filter(({ disk }) => disk === undefined);
+    return unavailable.map(({ member }) => member.number);
+  }
+
   async sync(): Promise<boolean> {
     try {
       // The log calls this for every flush, even if all data is inline and no blob was written.
@@ -381,8 +405,20 @@ class BlobStorage implements Storage {
     return this.#run(() => this.#freeing.syncFrees());
   }
 
-  freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
-    return this.#run(() => this.#freeing.freeMissed(proceeds));
+  postpone(record: FoundRecord): void {
+    this.#freeing.postpone(record);
+  }
+
+  postponed(): Iterable<FoundRecord> {
+    return this.#freeing.postponed();
+  }
+
+  get hasPostponed(): boolean {
+    return this.#freeing.hasPostponed;
+  }
+
+  syncRecord(record: FoundRecord): Promise<boolean> {
+    return this.#run(() => this.#freeing.syncRecord(record));
   }
 
   freeRecord(record: FoundRecord): Promise<void> {
@@ -403,9 +439,9 @@ class BlobStorage implements Storage {
     this.#pool.space.indexBackupBytes = bytes;
   }
 
-  roomBytes(): ReadonlyMap<DiskNumber, number> {
+  roomBytes(headroomShare?: number): ReadonlyMap<DiskNumber, number> {
     const { space } = this.#pool;
-    const roomy = space.withRoom(space.dataMembers().filter(takesWrites), 0, 1);
+    const roomy = space.withRoom(space.dataMembers().filter(takesWrites), 0, 1, headroomShare);
     return new Map(roomy.map(({ disk, freeBytes }) => [disk, freeBytes]));
   }
 

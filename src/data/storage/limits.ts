@@ -118,15 +118,14 @@ export const DAMAGED_BYTES_MAX = 64 * MiB;
 /** On a small disk they take at most this share, so that they do not use up its reserve. */
 export const DAMAGED_DISK_SHARE = 1 / 64;
 /**
- * The number of discarded blobs that are remembered for a retry after a disk refused to free them. The next start finds
- * any others.
- */
-export const DISCARDED_BLOBS_MAX = 1024;
-/**
- * The records that are remembered until their disk returns and can free them: terabytes, in 48 MiB. The next start
+ * The number of discarded records that are remembered for a retry after a disk refused to free them. The next start
  * finds any others.
  */
-export const MISSED_FREES_MAX = 2 ** 21;
+export const DISCARDED_RECORDS_MAX = 1024;
+/**
+ * The records that are remembered until they can be freed: terabytes, in 80 MiB. The next start finds any others.
+ */
+export const POSTPONED_FREES_MAX = 2 ** 21;
 /**
  * A clean stop syncs so many of the segments in which a disk has freed records, the latest ones. The journal of the
  * file system commits the earlier holes with them.
@@ -138,6 +137,10 @@ export const DAMAGE_REPORTS_MAX = 16_384;
  * The badly damaged blobs of which storage remembers whether they can be read. One that it has forgotten is read again.
  */
 export const READABILITY_VERDICTS_MAX = 16_384;
+/** The ranges of one such blob that are remembered. A pack of typical small files has this many. */
+export const READABILITY_RANGES_MAX = 256;
+/** How long a badly damaged blob counts as readable after a read. Its disks may be failing. */
+export const READABLE_MS = 600_000;
 /**
  * Blobs whose moves after failed syncs are remembered. UNSYNCED_BYTES_MAX of the smallest coded blobs is a quarter of
  * this.

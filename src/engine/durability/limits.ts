@@ -54,7 +54,9 @@ export const PACE_SHARE = 0.01;
  * The least share of heal and drain, which restore or keep redundancy. Blobs with no redundancy left are rebuilt at
  * full speed.
  */
-export const HEAL_SHARE = 0.2;
+export const HEAL_SHARE = 0.5;
+/** The least share of compaction, which only gains space. */
+export const COMPACT_SHARE = 0.2;
 /**
  * The least share of a conversion, and of a deduplication that the operator starts. They may have to read a whole pool
  * that is never idle.

@@ -16,6 +16,7 @@ import { FileClock } from '../namespace/api/file-clock.js';
 import { PoolClasses } from '../rewriting/classes/pool-classes.js';
 import { Files } from '../namespace/files/files.js';
 import { NamespaceTakeover } from '../namespace/files/takeover.js';
+import { UnreadableData } from '../namespace/read/unreadable-data.js';
 import { KeptBlobs } from '../namespace/content/kept-blobs.js';
 import { LostExtents } from '../namespace/content/lost-extents.js';
 import { MetadataStore } from '../namespace/transactions/metadata-store.js';
@@ -42,6 +43,8 @@ import { PoolOutbox } from '../objects/outbox/pool-outbox.js';
 import { PoolPaths } from '../history/paths/pool-paths.js';
 import { PoolMirrors } from '../history/mirrors/pool-mirrors.js';
 import { PoolSnapshots } from '../history/snapshots/pool-snapshots.js';
+import { PoolPurges } from '../history/purge/pool-purges.js';
+import { PoolHistory } from '../history/search/pool-history.js';
 import { PoolRollbacks } from '../history/rollback/pool-rollbacks.js';
 import { LinkedLocks } from '../namespace/transactions/linked-locks.js';
 import { lockGuard } from '../namespace/transactions/lock-guard.js';
@@ -99,6 +102,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     windows,
     newWriteBackId: () => writeBack.newWriteBackId(),
   };
+  const unreadable = new UnreadableData({ ...rewriting, stopped });
   const { packer, repacker } = packersOf({ ...rewriting, stopped });
   const committer = committerOf({ ...common, memory, writeBack }, { space, packer, activeInodes });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
@@ -175,8 +179,10 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     transact: (body) => changes.first('owner-quotas', body),
   });
   const oldState = new OldState({ ...common, ...parts, files, changes }, options.inherited !== undefined);
-  const restoring = { ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped };
+  const editors = { changes, buckets, keyTree, locker, lockedFiles, quotas };
+  const restoring = { ...common, ...parts, ...editors, scheduler, unreadable, stopped };
   const snapshots = new PoolSnapshots({ ...restoring, nodesKnow: options.nodesKnow });
+  const purges = new PoolPurges({ ...restoring, snapshots });
   const classes = new PoolClasses({ ...rewriting, changes: objects.changes, stopped });
   const loans = new PoolLoans({
     ...rewriting,
@@ -207,14 +213,18 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     dedup: new PoolDedup(rewriting),
     loans,
     rangeDependencies: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },
-    rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
+    history: new PoolHistory({ ...restoring, snapshots }),
+    purges,
+    rollbacks: new PoolRollbacks({ ...restoring, snapshots, purges }),
     lockedFiles,
     linkedLocks,
     locker,
     activity,
     metadataStore,
+    storage,
     pins,
     kept,
+    unreadable,
     lostExtents: lostExtentsOf(rewriting, objects),
     oldState,
     gate,

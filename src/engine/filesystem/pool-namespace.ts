@@ -13,7 +13,7 @@ import type { Counters } from '../../metadata/index/schema/work-rows.js';
 import type { StoredBlob } from '../../data/storage/api/storage.js';
 import { classOf } from '../../metadata/index/schema/class-rows.js';
 import { isBlobDeleted } from '../namespace/content/deleted-blobs.js';
-import { QUOTA_NEAR_BYTES } from '../namespace/limits.js';
+import { mayMoveShards, WeakerCopy } from '../namespace/content/replacement-rule.js';
 import type { Quota } from '../namespace/transactions/quotas.js';
 import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
 import type {
@@ -114,6 +114,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
       once('upload-cleanup', 'removal of ended uploads', () => this.objects.uploads.resume());
     }
     this.#components.snapshots.resume();
+    this.#components.purges.resume();
     this.mirrors.resume();
     once('lock-survey', 'survey of locks', () => linkedLocks.start());
     this.packer.start();
@@ -206,11 +207,14 @@ export class PoolNamespace extends PublicComponents implements Namespace {
   }
 
   /**
-   * Records rebuilt shards of a blob. Returns false if nothing refers to the blob, or if its shards have moved since
-   * `old`.
+   * Records new places of a blob's shards. Returns false if nothing refers to the blob, or if its shards have moved
+   * since `old`.
+   * @param damaged those of the new places that are known to be damaged
+   * @throws WeakerCopy if the blob would survive fewer losses; nothing has changed then
    */
-  moved(old: Location, now: StoredBlob): Promise<boolean> {
-    return this.metadataStore.locations.move(old, now.location);
+  async moved(old: Location, { location }: StoredBlob, damaged?: readonly number[]): Promise<boolean> {
+    if (!(await mayMoveShards(this.#components, old, location))) throw new WeakerCopy();
+    return this.metadataStore.locations.move(old, location, damaged);
   }
 
   lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
@@ -420,11 +424,7 @@ export class PoolNamespace extends PublicComponents implements Namespace {
     return this.#components.files.staleFile(ino);
   }
 
-  startsNearQuota(ino: Ino): boolean {
-    const active = this.#components.activeInodes.get(ino);
-    return active?.size === 0 && !this.#components.writeBack.fitsQuota(active, QUOTA_NEAR_BYTES);
-  }
-
+  /** True if a write would probably be refused now for lack of space. */
   get full(): boolean {
     return this.#components.writeBack.full;
   }

@@ -1,5 +1,6 @@
 /** The components of a namespace that the layers above it use. */
 import type { RangeDependencies } from '../partitioning/ranges/dependencies.js';
+import type { PathHistory, Purges } from '../namespace/api/path-history.js';
 import type { PathStore } from '../namespace/api/path-store.js';
 import type { MirrorStore } from '../namespace/api/mirrors.js';
 import type { Rollbacks } from '../namespace/api/rollback.js';
@@ -14,6 +15,7 @@ export class PublicComponents {
   readonly pins: Components['pins'];
   readonly loans: Components['loans'];
   readonly kept: Components['kept'];
+  readonly unreadable: Components['unreadable'];
   readonly lostExtents: Components['lostExtents'];
   readonly oldState: Components['oldState'];
   readonly packer: Components['packer'];
@@ -38,6 +40,8 @@ export class PublicComponents {
   readonly classes: Components['classes'];
   readonly dedup: Components['dedup'];
   readonly rollbacks: Rollbacks;
+  readonly history: PathHistory;
+  readonly purges: Purges;
   /** What moves between partitions work on. */
   readonly rangeDependencies: RangeDependencies;
 
@@ -48,6 +52,7 @@ export class PublicComponents {
     this.pins = components.pins;
     this.loans = components.loans;
     this.kept = components.kept;
+    this.unreadable = components.unreadable;
     this.lostExtents = components.lostExtents;
     this.oldState = components.oldState;
     this.packer = components.packer;
@@ -67,6 +72,8 @@ export class PublicComponents {
     this.classes = components.classes;
     this.dedup = components.dedup;
     this.rollbacks = components.rollbacks;
+    this.history = components.history;
+    this.purges = components.purges;
     this.rangeDependencies = components.rangeDependencies;
   }
 }

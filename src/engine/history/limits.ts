@@ -9,9 +9,10 @@ export const SNAPSHOT_CACHE_BYTES_MAX = 4 * MiB;
 /** If the data of a deleted snapshot cannot be released, that is tried again after this time. */
 export const SNAPSHOT_RETRY_MS = 60_000;
 /**
- * The blobs that are counted at one time for the space that a snapshot holds. The files of one pack are close together.
+ * The extents in shared or compressed blobs that are counted for the space that a deletion frees, at about 100 bytes
+ * each. Further ones count as freeing nothing.
  */
-export const FREED_BLOBS_MAX = 65_536;
+export const FREED_EXTENTS_MAX = 1_048_576;
 /** The directories whose names a diff remembers. */
 export const PATH_DIRECTORIES_MAX = 16_384;
 /**
@@ -65,3 +66,16 @@ export const BASE_SEARCH_ROW_BYTES = 128;
 export const BASE_SEARCH_BYTES_MIN = 2 * MiB;
 /** The concurrent reads of all senders. */
 export const SEND_READS_MAX = 8;
+/** The directories that can be excluded from snapshots. The row of each snapshot lists them. */
+export const EXCLUDED_DIRECTORIES_MAX = 256;
+/** The purges whose snapshots still exist. All their rows stay in memory. */
+export const PURGES_MAX = 1000;
+/** The directories that may have been above a purged path. The row of the purge lists them, at up to 8 bytes each. */
+export const PURGE_DIRECTORIES_MAX = 65_536;
+/**
+ * The files with several names that a survey of history remembers, at about 200 bytes each. Beyond this, `du` counts
+ * the history of such a file under each name, and a purge announces less than it frees.
+ */
+export const SURVEYED_LINKS_MAX = 1_048_576;
+/** The entries of one directory for which `du` keeps sums. The smallest of further ones are added up. */
+export const SPACE_ENTRIES_MAX = 100_000;

@@ -44,11 +44,6 @@ export const XATTR_ROW_BYTES = 1 * KiB;
 export const QUOTAS_MAX = 10_000;
 /** The rows of this many quotas of users fit into one entry of the log. */
 export const RECOUNTED_QUOTAS_MAX = 2000;
-/**
- * With less room in a quota, new files bypass the kernel's cache. A larger file nearly always gets its error from a
- * later `write`.
- */
-export const QUOTA_NEAR_BYTES = 256 * MiB;
 /** The inodes that one rename may move between quotas. This keeps its transaction about as large as others. */
 export const QUOTA_MOVE_INODES_MAX = 256;
 /** A commit yields after this many extents. Each costs one index read and up to three rows. */
@@ -126,9 +121,9 @@ export const PACK_WAITING_BYTES_MIN = 2 * MiB;
 export const PACK_IDLE_MS = 2000;
 /**
  * While disks are offline, a new blob has too few shards. Small data then stays in the index, of which every voter has
- * a copy, until the disks return or this much has accumulated.
+ * a copy, until the disks return. Once this much has accumulated, further small data is stored like large data.
  */
-export const PACK_LACKING_BYTES_MIN = 256 * MiB;
+export const UNPACKED_BYTES_MAX = 256 * MiB;
 /**
  * The content of small files that stays in memory between commit and packing, so that the packer need not read it from
  * the index.
@@ -300,3 +295,6 @@ export const LOST_LOANS_MAX = 1000;
 
 /** The most lost blobs whose files are named. A longer list would be of no use. */
 export const LOST_BLOBS_MAX = 1024 * KiB;
+
+/** The unit in which statfs(2) reports space. It is the size of a page, and of a block of ext4. */
+export const STATFS_BLOCK_BYTES = 4096;

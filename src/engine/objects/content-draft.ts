@@ -116,7 +116,7 @@ export class ContentDraft implements OwnDraft {
 
   async appendLast(data: Uint8Array): Promise<void> {
     const offset = await this.#extend(data.length);
-    if (data.length < this.#options.storage.smallBytesMax) {
+    if (data.length < this.#options.writer.inlineBytesMax) {
       this.#buffer = Buffer.from(data);
       this.#filled = data.length;
     } else {
@@ -363,7 +363,7 @@ export class ContentDraft implements OwnDraft {
 
   /** Stores all that does not fit in the publishing transaction. */
   async seal(): Promise<void> {
-    if (this.#buffer !== undefined && this.#filled >= this.#options.storage.smallBytesMax) {
+    if (this.#buffer !== undefined && this.#filled >= this.#options.writer.inlineBytesMax) {
       await this.#storeBuffer(this.#buffer);
     }
     await this.#awaitStore();

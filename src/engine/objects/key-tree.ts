@@ -568,8 +568,9 @@ export class KeyTree {
     const directories = [...parents.slice(1), ...(isDirectory(row.mode) ? [row.ino] : [])];
     for (const [depth, ino] of [...directories.entries()].reverse()) {
       const empty = await directory(change, ino);
-      // A quota is the operator's setting, and would be lost with its directory.
-      if (empty.size > 0 || (empty.flags & INODE_IMPLICIT) === 0 || empty.etag !== '' || empty.quota === ino) return;
+      if (empty.size > 0 || (empty.flags & INODE_IMPLICIT) === 0 || empty.etag !== '') return;
+      // A quota and an exclusion are the operator's settings, and would be lost with their directory.
+      if (empty.quota === ino || change.snapshots.marked.has(ino)) return;
       if (!(await mayRemoveDirectory(change, empty))) return;
       await this.removeDirectory(change, empty, must(names[depth], 'each directory has a name'), now);
     }

@@ -52,6 +52,8 @@ export interface Connection {
    */
   readonly protocol: string | undefined;
   readonly kernelProtocol: string | undefined;
+  /** False for a kernel that is older than all tested ones. */
+  readonly isKernelTested?: boolean;
   /** The flags that were negotiated or, with fuse-native, the options that were requested. */
   readonly flags: readonly string[];
   /** The flags that the kernel offered and we declined. */

@@ -41,6 +41,8 @@ import { negotiate, type Negotiated, type FlagOptions } from './wire/negotiate.j
 import { Outbox, type ReplyChannel } from './session/outbox.js';
 import { Priming } from './cache/priming.js';
 import { StaleFiles } from './cache/stale-files.js';
+import { WriteBackBarrier } from './cache/write-back-barrier.js';
+import { NO_KERNEL_FEATURES, type KernelFeatures } from './wire/kernel-features.js';
 import { rangeOperations } from './operations/range-operations.js';
 import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './wire/protocol.js';
 import { Request, requestNumber } from './wire/request.js';
@@ -109,6 +111,7 @@ const ABANDONABLE: ReadonlySet<number> = new Set([
 const ENOSYS = errnoNumber('ENOSYS');
 const EINTR = errnoNumber('EINTR');
 const ESTALE = errnoNumber('ESTALE');
+const ENOTCONN = errnoNumber('ENOTCONN');
 const EPROTO = errnoNumber('EPROTO');
 /**
  * The most brief requests for which the event loop stays awake. With more, it has enough work and the callers need the
@@ -129,6 +132,7 @@ export class FuseFrontEnd {
   readonly #interrupted: Interrupts;
   readonly #retries: Retries;
   readonly #priming: Priming;
+  readonly #barrier: WriteBackBarrier;
   readonly #state: MountState;
   readonly #resent: Map<number, Operation>;
   #negotiated: Negotiated | undefined;
@@ -158,11 +162,13 @@ export class FuseFrontEnd {
     });
     this.#retries = new Retries(options.namespace, options.clock, options.log);
     this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
+    const { notify = async () => ENOTCONN } = options;
+    this.#barrier = new WriteBackBarrier(notify, options.clock);
     this.staleFiles = new StaleFiles({
       namespace: options.namespace,
       clock: options.clock,
-      notify: options.notify ?? (async () => 0),
-      kernelOwnsSizes: () => context.hasFlag('WRITEBACK_CACHE'),
+      notify,
+      kernelOwnsSizes: () => this.kernel.ownsSizes,
     });
     this.ready = this.#ready.promise;
     this.#report = failureLog(options.clock, options.log);
@@ -177,15 +183,14 @@ export class FuseFrontEnd {
       staleFiles: this.staleFiles,
       outdated: options.outdated ?? { inUse: false, has: () => false, renamed: () => undefined },
       describe: options.describe,
-      setxattrExtended: () => this.#negotiated?.setxattrExtended ?? false,
-      expiresNames: () => this.#negotiated?.expiresNames ?? false,
-      hasFlag: (name) => this.#negotiated?.names.includes(name) ?? false,
+      kernel: () => this.kernel,
       writing: (bytes) => {
         this.#writeBytes += bytes;
       },
       writebackFailed: options.invalidate,
       awaitsInvalidation: options.awaitsInvalidation ?? (() => false),
       dropPages: (ino) => this.#waitForKernel(options.dropPages, ino),
+      awaitWriteBack: (ino) => this.#waitForKernel((file) => this.awaitWriteBack(file), ino),
       dropAttributes: (ino) => this.#waitForKernel(options.dropAttributes, ino),
       dropName: options.dropName ?? (() => undefined),
     };
@@ -218,6 +223,22 @@ export class FuseFrontEnd {
 
   get negotiated(): Negotiated | undefined {
     return this.#negotiated;
+  }
+
+  get kernel(): KernelFeatures {
+    return this.#negotiated?.kernel ?? NO_KERNEL_FEATURES;
+  }
+
+  /** See `Context.awaitWriteBack`. */
+  async awaitWriteBack(ino: Ino): Promise<void> {
+    if (!this.kernel.awaitsWriteBack) await this.#barrier.wait(ino);
+  }
+
+  /** Does the same for all files. The kernel has one queue for them, and releases none before its writes have ended. */
+  async awaitAllWriteBack(): Promise<void> {
+    const open = [...this.#state.entries()].map(([, ino]) => ino);
+    const written = open.find((ino) => this.#options.namespace.openForWriting(ino));
+    if (written !== undefined) await this.awaitWriteBack(written);
   }
 
   get stats(): Omit<MountStats, 'replyErrors' | 'notifyErrors'> {
@@ -263,7 +284,7 @@ export class FuseFrontEnd {
       return;
     }
     this.#requests++;
-    request.datesContent = this.#options.writeThrough !== true;
+    request.datesContent = this.kernel.ownsSizes;
     const operation = this.#operations[request.opcode];
     if (operation !== undefined) {
       if (request.isResent()) this.#serveAgain(operation, memory.subarray(start, start + length));
@@ -285,7 +306,7 @@ export class FuseFrontEnd {
   /** A resent request may wait before it uses its message, so the message is copied. */
   #serveAgain(operation: Operation, message: Buffer): void {
     const request = new Request(Buffer.from(message), 0, message.length);
-    request.datesContent = this.#options.writeThrough !== true;
+    request.datesContent = this.kernel.ownsSizes;
     this.#serve(this.#resent.get(request.opcode) ?? operation, request);
   }
 
@@ -310,6 +331,7 @@ export class FuseFrontEnd {
         this.#outbox.done(request);
         break;
       case Opcode.NOTIFY_REPLY:
+        this.#barrier.markerReceived(request.number());
         break;
       default:
         // The kernel then uses a fallback or returns the error, and usually does not ask again.
@@ -348,6 +370,7 @@ export class FuseFrontEnd {
   #serve(operation: Operation, request: Request): void {
     const { clock } = this.#options;
     const startMs = clock.monotonicMs();
+    this.#barrier.requestReceived(request.opcode);
     let failed = false;
     try {
       const serving = operation(request);
@@ -358,6 +381,7 @@ export class FuseFrontEnd {
     } catch (thrown) {
       failed = this.#fail(request, thrown);
     }
+    this.#barrier.requestAnswered(request.opcode);
     this.#meters.done(request.opcode, clock.monotonicMs() - startMs, failed);
   }
 
@@ -373,6 +397,7 @@ export class FuseFrontEnd {
     } catch (thrown) {
       failed = this.#fail(request, thrown);
     } finally {
+      this.#barrier.requestAnswered(request.opcode);
       this.#meters.done(request.opcode, this.#options.clock.monotonicMs() - startMs, failed);
       if (abandonable) {
         this.#waiting.delete(number);
@@ -460,6 +485,7 @@ export class FuseFrontEnd {
    */
   async drain(): Promise<void> {
     this.#ready.reject(new Error('the connection to the kernel ended'));
+    this.#barrier.end();
     await this.#idle();
     const { namespace, log } = this.#options;
     const release = async (action: () => Awaitable<void>): Promise<void> => {

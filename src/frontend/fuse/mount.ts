@@ -51,8 +51,8 @@ import {
   SNAPSHOTS_INO,
   SNAPSHOTS_NAME,
 } from './session/snapshot-directory.js';
-import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
-import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
+import { IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
+import { cleanStaleMount, MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
 interface Control {
   readonly files: readonly ControlFile[];
@@ -70,6 +70,8 @@ export interface MountOptions extends MountRequest {
    * listings at each use, sends each write at once, and drops a file's pages when its size or mtime has changed.
    */
   readonly uncached?: boolean;
+  /** The new mount may go on top of a dead one (cover-mountpoint.ts). */
+  readonly coversDeadMount?: boolean;
   /** How long to poll for the next request before sleeping. Used for measurements. */
   readonly spinMicroseconds?: number;
   /** Where the mount records what another process needs to take it over. Without it, no takeover is possible. */
@@ -147,7 +149,7 @@ export class FuseMount implements Mount {
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
     await this.invalidateInode(ino, true).catch(ignoreFailure);
-    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) {
+    if (this.#frontEnd.kernel.prunes) {
       await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
     } else if (this.#namespace.staleFile?.(ino) !== undefined) {
       this.#evictions.add(ino);
@@ -203,7 +205,7 @@ export class FuseMount implements Mount {
         isRestoring: control?.isRestoring,
         records: options.state?.outdated ?? new OutdatedRecords(),
         send: (message) => this.#notifications.send(message),
-        negotiated: () => this.negotiated,
+        kernel: () => this.#frontEnd.kernel,
         clock,
         log,
       });
@@ -211,13 +213,18 @@ export class FuseMount implements Mount {
       control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
     }
     if (objectChanges !== undefined) {
-      objectChanges.flushKernel = (ino) => this.invalidateInode(ino, true).catch(ignoreFailure);
+      objectChanges.flushKernel = async (ino) => {
+        await this.invalidateInode(ino, true).catch(ignoreFailure);
+        await this.#frontEnd.awaitWriteBack(ino);
+      };
     }
     const seconds = options.uncached === true ? 0 : FUSE_VALIDITY_SECONDS;
+    const namespace = withControl(options, clock);
+    const isOpenForWriting = (ino: Ino): boolean => seconds > 0 && namespace.openForWriting(ino);
     this.#frontEnd = new FuseFrontEnd({
-      namespace: withControl(options, clock),
+      namespace,
       channel: this.#channel,
-      validity: { entrySeconds: seconds, attributeSeconds: seconds },
+      validity: { entrySeconds: seconds, attributeSeconds: seconds, isOpenForWriting },
       uncached: options.uncached,
       idMap: options.idMap,
       writeThrough: options.writeThrough,
@@ -247,6 +254,8 @@ export class FuseMount implements Mount {
     this.#counters ??= this.#channel.counters;
     this.#isClosed = true;
     this.#channel.close();
+    // An unmount uncovers the dead mount that may have stayed below this one (cover-mountpoint.ts).
+    if ((await this.place()) === undefined) await cleanStaleMount(this.mountpoint).catch(ignoreFailure);
   }
 
   /** Resolves once the kernel has agreed on the protocol. */
@@ -263,6 +272,8 @@ export class FuseMount implements Mount {
     const { lazy = false } = options;
     const place = await this.place();
     const before = (await mountTable()).findLast(({ mountpoint }) => mountpoint === place);
+    // An unmount discards the writes that are on their way, such as the last ones to a mapping.
+    await this.#frontEnd.awaitAllWriteBack();
     if (!this.#isClosed) await removeMount(this.#entry, lazy, this.#byHelper);
     if (lazy || (await this.#endsWithin(RESTORE_AFTER_MS))) return this.closed;
     // A mount that no table shows keeps the pool in use, and programs must not write into the bare mount point
@@ -306,7 +317,7 @@ export class FuseMount implements Mount {
 
   /** Makes the kernel look a name up again before using it. Resolves when the kernel has processed the notification. */
   async invalidateEntry(parent: Ino, name: string): Promise<void> {
-    await this.#notifications.send(encodeInvalidateEntry(parent, name, this.negotiated?.expiresNames ?? false));
+    await this.#notifications.send(encodeInvalidateEntry(parent, name, this.#frontEnd.kernel.expiresNames));
   }
 
   /** Makes the kernel drop its list of snapshots, and a name with all that it has cached below it. Never rejects. */
@@ -346,7 +357,7 @@ export class FuseMount implements Mount {
   }
 
   connectionToKeep(): number | undefined {
-    const resends = this.negotiated?.left.includes('HAS_RESEND') ?? false;
+    const { resends } = this.#frontEnd.kernel;
     return resends && !this.#isClosed && this.#state?.complete === true ? this.#fd : undefined;
   }
 
@@ -370,7 +381,9 @@ export class FuseMount implements Mount {
     const late = this.#clock.sleep(SUSPEND_LIMIT_MS).then(() => 'late' as const);
     for (;;) {
       // The kernel may have to write back before it accepts a notification, and it cannot while the mount is suspended.
-      const quiet = Promise.all([this.forgotten(), this.#outdated?.idle()]).then(() => this.#notifications.idle());
+      const quiet = Promise.all([this.#invalidations.idle(), this.#outdated?.idle()]).then(() =>
+        this.#notifications.idle(),
+      );
       if ((await Promise.race([quiet, late])) === 'late') break;
       const notified = this.#notifications.next().then(() => 'again' as const);
       this.#handedOver = (await Promise.race([this.#frontEnd.suspend(), notified, late])) === undefined;
@@ -408,8 +421,9 @@ export class FuseMount implements Mount {
     }
   }
 
-  forgotten(): Promise<void> {
-    return this.#invalidations.idle();
+  async forgotten(): Promise<void> {
+    await this.#invalidations.idle();
+    await this.#frontEnd.awaitAllWriteBack();
   }
 
   /**
@@ -433,7 +447,13 @@ export class FuseMount implements Mount {
       names: [],
       left: [],
     };
-    return { protocol: `${major}.${minor}`, kernelProtocol: `${major}.${kernelMinor}`, flags: names, flagsLeft: left };
+    return {
+      protocol: `${major}.${minor}`,
+      kernelProtocol: `${major}.${kernelMinor}`,
+      isKernelTested: this.#frontEnd.kernel.isTested,
+      flags: names,
+      flagsLeft: left,
+    };
   }
 
   operations(): OperationStats[] {
@@ -482,7 +502,7 @@ export async function takeOverFuse(
     options,
   );
   // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
-  if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.requestResend(options.restore);
+  if (state.negotiated?.kernel.resends === true) await mount.requestResend(options.restore);
   // The last process may have died before a notification. If it was of a release without snapshots, their directory may
   // be cached as missing.
   const snapshots = options.control?.snapshots.all();
@@ -500,7 +520,7 @@ export async function takeOverFuse(
 export async function mountFuse(options: MountOptions): Promise<FuseMount> {
   const source = usableSource(options.source, options.mountpoint);
   const byHelper = options.byHelper ?? !mayMount();
-  const mountpoint = await usableMountpoint(options.mountpoint);
+  const mountpoint = await usableMountpoint(options.mountpoint, options.coversDeadMount);
   const fd = await fuseMount(
     {
       mountpoint,
@@ -531,6 +551,9 @@ export async function mountFuse(options: MountOptions): Promise<FuseMount> {
     await fuseUnmount(mountpoint, true, byHelper).catch(ignoreFailure);
     mount.abort();
     throw new OperatingError('EPROTO', `${mountpoint}: ${String(thrown)}`, { path: mountpoint, cause: thrown });
+  }
+  if (mount.connection().isKernelTested === false) {
+    options.log?.('warn', 'this kernel is older than Linux 6.1, so the mount does not use its write-back cache');
   }
   await mount.tune(options.readAheadBytes ?? FUSE_READAHEAD_BYTES, options.dirtyBytesMax ?? FUSE_DIRTY_BYTES_MAX);
   return mount;

@@ -6,16 +6,20 @@ import { fuseUnmount, fuseMount } from '../../base/native/native-fuse.js';
 import { shellWord } from '../../base/printable.js';
 import { mountsAt, placeOf, type MountEntry } from './mount-table.js';
 import { bindMountsOf, containerMountsOf } from './other-mounts.js';
-import { MOUNT_SUBTYPE } from './stale-mount.js';
+import { isStaleMount, MOUNT_SUBTYPE } from './stale-mount.js';
 
 /** A container that is starting or ending has a copy of every mount for a moment. */
 const NAMESPACE_WAIT_MS = 5000;
 const NAMESPACE_POLL_MS = 250;
 
-/** Returns the resolved path of the directory to mount on. @throws OperatingError ENOENT, ENOTDIR, EBUSY */
-export async function usableMountpoint(path: string): Promise<string> {
+/**
+ * Returns the resolved path of the directory to mount on.
+ * @throws OperatingError ENOENT, ENOTDIR, EBUSY
+ */
+export async function usableMountpoint(path: string, coversDeadMount = false): Promise<string> {
   const there = (await mountsAt(path)).at(-1);
   if (there !== undefined) {
+    if (coversDeadMount && (await isStaleMount(path))) return there.mountpoint;
     throw new OperatingError('EBUSY', `${path}: a file system is already mounted here (${there.type})`, {
       path,
       hint: 'Choose another mount point, or unmount that first.',
@@ -57,7 +61,7 @@ export async function removeMount(mount: MountEntry | undefined, lazy: boolean, 
     const error = asOperatingError(thrown, { path: place });
     if (error.code === 'EINVAL' && (await placeOf(mount)) === undefined) return;
     if (error.code !== 'EBUSY') throw error;
-    const hint = `Stop the programs that use it (fuser -vm ${shellWord(place)} lists them). "ostraka unmount --lazy" gives them ten seconds, and then their open files fail.`;
+    const hint = `Stop the programs that use it (fuser -vm ${shellWord(place)} lists them), and an NFS server that exports it. "ostraka unmount --lazy" gives them ten seconds, and then their open files fail.`;
     throw new OperatingError('EBUSY', `${place} is in use`, { path: place, hint, cause: thrown });
   }
 }

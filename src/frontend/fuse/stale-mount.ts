@@ -22,6 +22,8 @@ export const MOUNT_SUBTYPE = 'ostraka';
 const PROBE_LIMIT_MS = 2000;
 /** The most dead mounts that are removed from one mount point. */
 const STACKED_MAX = 16;
+/** The second one means that the connection ended during the probe. */
+const DEAD_ERRNOS = [errnoNumber('ENOTCONN'), errnoNumber('ECONNABORTED')];
 
 /** True if this process may call mount(2) and umount(2), as root does. Other users go through fusermount3. */
 export function mayMount(): boolean {
@@ -40,7 +42,7 @@ function probe({ mountpoint }: MountEntry, clock: Clock): Promise<number | undef
 async function stateOf(mount: MountEntry | undefined, clock: Clock): Promise<'dead' | 'waits' | 'other'> {
   if (mount?.type !== MOUNT_TYPE) return 'other';
   const errno = await probe(mount, clock);
-  if (errno !== undefined) return errno === errnoNumber('ENOTCONN') ? 'dead' : 'other';
+  if (errno !== undefined) return DEAD_ERRNOS.includes(errno) ? 'dead' : 'other';
   return (await cutAbandoned(mount.mountpoint)) ? 'dead' : 'waits';
 }
 
@@ -62,23 +64,16 @@ export async function isWaitingMount(path: string, source: string, clock: Clock 
 }
 
 /**
- * Lazily unmounts this pool's mount at `path`, which no daemon will serve again. Its open files fail once the
- * connection is closed.
- */
-export async function removeWaitingMount(path: string, source: string): Promise<void> {
-  const mount = (await mountsAt(path)).at(-1);
-  if (mount?.type === MOUNT_TYPE && mount.source === source) await fuseUnmount(mount.mountpoint, true, !mayMount());
-}
-
-/**
  * Unmounts our dead mounts at `path`. It does so lazily, because programs may still have files open there.
  * @returns the number of mounts removed
  * @throws OperatingError EPERM if a mount belongs to another user
  */
-export async function cleanStaleMount(path: string, clock: Clock = systemClock): Promise<number> {
+export async function cleanStaleMount(path: string, { keepsLowest = false } = {}): Promise<number> {
   for (let cleaned = 0; ; cleaned++) {
-    const mount = (await mountsAt(path)).at(-1);
-    if (mount === undefined || cleaned === STACKED_MAX || (await stateOf(mount, clock)) !== 'dead') return cleaned;
+    const mounts = await mountsAt(path);
+    const mount = mounts.at(-1);
+    if (mount === undefined || cleaned === STACKED_MAX || (keepsLowest && mounts.length === 1)) return cleaned;
+    if ((await stateOf(mount, systemClock)) !== 'dead') return cleaned;
     await fuseUnmount(mount.mountpoint, true, !mayMount());
   }
 }

@@ -30,10 +30,10 @@ export function fstabLines(text: string): FstabLine[] {
   return lines;
 }
 
-/** Returns the lines of fstab(5) that mount a pool. */
-export async function fstabLinesOf(pool: string, fstab = '/etc/fstab'): Promise<FstabLine[]> {
+/** Returns the lines of fstab(5) that mount this pool, or any pool if none is given. */
+export async function fstabLinesOf(pool: string | undefined, fstab = '/etc/fstab'): Promise<FstabLine[]> {
   const text = await readFile(fstab, 'utf8').catch(orElse(''));
-  return fstabLines(text).filter(({ source, type }) => source === pool && /^(fuse\.)?ostraka$/.test(type));
+  return fstabLines(text).filter(({ source, type }) => source === (pool ?? source) && /^(fuse\.)?ostraka$/.test(type));
 }
 
 /** Returns the mount points of fstab(5) and of systemd's mount units. */

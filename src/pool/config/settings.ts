@@ -31,6 +31,8 @@ const REBUILD_AFTER_MS_MAX = 365 * DAY_MS;
 const UPLOAD_EXPIRY_DAYS_MAX = 3650;
 /** A longer interval would raise the alert `scrub-overdue`. */
 export const SCRUB_DAYS_MAX = 35;
+/** The scrub interval of a new pool. */
+export const MONTHLY_SCRUB_MS = 30 * DAY_MS;
 const SWITCH = new Map(
   Object.entries({ on: true, yes: true, true: true, 1: true, off: false, no: false, false: false, 0: false }),
 );
@@ -84,10 +86,10 @@ export const defaultSettings: Settings = {
 };
 
 /**
- * What a new pool starts with. These are no defaults, because an upgrade must not begin to delete anything in an
- * existing pool.
+ * What a new pool starts with. These are no defaults, because an upgrade must not begin to delete or scrub
+ * anything in an existing pool.
  */
-export const newPoolSettings: StoredSettings = { uploadExpiryDays: 7 };
+export const newPoolSettings: StoredSettings = { uploadExpiryDays: 7, scrubIntervalMs: MONTHLY_SCRUB_MS };
 
 export function effectiveSettings(stored: StoredSettings): Settings {
   return { ...defaultSettings, ...stored };
@@ -210,7 +212,7 @@ export const settingKeys: readonly SettingKey[] = [
     key: 'index-backup-interval',
     alias: 'snapshot-interval',
     field: 'snapshotIntervalMs',
-    summary: 'how often an index backup is written to the disks',
+    summary: 'how often an index backup is written to the disks, if the index has changed',
     values: 'a time from 10min to 365d, such as 30m, 6h or 1w',
     live: true,
     parse(text) {
@@ -265,7 +267,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'scrub-interval',
     field: 'scrubIntervalMs',
-    summary: 'how often the daemon starts a scrub while the pool is mounted or served',
+    summary: 'how often the daemon starts a scrub while the pool is mounted or served (a new pool has 30d)',
     values: `whole days from 1d to ${SCRUB_DAYS_MAX}d, such as 30d or 2w, or off`,
     live: true,
     parse(text) {

@@ -6,6 +6,7 @@ import { orElse } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
 import { ownUid } from './folders.js';
 import { fstabLinesOf } from './fstab.js';
+import { clusterOfPartition } from './partition-name.js';
 
 /** Returns the names of a pool's units. */
 export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
@@ -40,6 +41,22 @@ export async function startsAtBoot(): Promise<boolean> {
   return isLingering().catch(orElse(false));
 }
 
+/** Whether a unit is enabled, in a service manager that runs without a login. */
+async function isWanted(target: string, unit: string): Promise<boolean> {
+  if (!(await startsAtBoot())) return false;
+  const link = join(unitFolder(undefined), `${target}.target.wants`, unit);
+  return exists(link).catch(orElse(false));
+}
+
+/**
+ * Whether systemd starts the scrubs of a pool.
+ * @param partition the pool's number in a cluster, whose partitions have one timer
+ */
+export async function hasScrubTimer(pool: string, partition = 0): Promise<boolean> {
+  const { timer } = unitNames(clusterOfPartition(pool, partition));
+  return (await isManaged()) && isWanted('timers', timer);
+}
+
 export interface BootState {
   readonly startsPool: boolean;
   readonly startsScrubTimer: boolean;
@@ -48,14 +65,9 @@ export interface BootState {
 /** Returns undefined on a machine without systemd, where anything may start the pool. */
 export async function readBootState(pool: string): Promise<BootState | undefined> {
   if (!(await isManaged())) return undefined;
-  const { service, timer } = unitNames(pool);
-  const hasManager = await startsAtBoot();
-  const isWanted = async (target: string, unit: string): Promise<boolean> => {
-    const link = join(unitFolder(undefined), `${target}.target.wants`, unit);
-    return hasManager && exists(link).catch(orElse(false));
-  };
+  const { service } = unitNames(pool);
   const fstab = await fstabLinesOf(pool);
   const isInFstab = fstab.some(({ options }) => !options.includes('noauto'));
   const hasService = await isWanted(ownUid() === 0 ? 'multi-user' : 'default', service);
-  return { startsPool: hasService || isInFstab, startsScrubTimer: await isWanted('timers', timer) };
+  return { startsPool: hasService || isInFstab, startsScrubTimer: await hasScrubTimer(pool) };
 }

@@ -55,7 +55,7 @@ export async function pathInSnapshot(
   const snapshot = value && attempt(() => decodeSnapshot({ key, value }));
   if (snapshot === undefined || snapshot.deleted) return undefined;
   const top = `${CONTROL_NAME}/snapshots/${toBytes(snapshot.name)}`;
-  const state = new SavedState(index, id, clock);
+  const state = new SavedState(index, snapshot, clock);
   try {
     const row = await state.inode(ino);
     const name = row && (await nameOf(state, row));

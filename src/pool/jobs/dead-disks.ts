@@ -9,24 +9,32 @@
  * The disk stays an active member, and no shard on it is recorded as bad. Heal moves the shards that `shardsOf` names,
  * and the membership changer moves the vote. So a crash leaves nothing to undo, and a disk that returns is used at once
  * with the shards that it still has.
+ *
+ * The rebuild goes as far as the room allows, and leaves a headroom on each disk for new data. Only a blob without a
+ * spare shard may use the headroom, and only for one shard. No blob uses the reserve, which deletions and compaction
+ * need.
  */
+import { within } from '../../base/async/waiting.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { ignoreFailure, orElse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../data/disk/disk-set.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
+import { recordBytesOf } from '../../data/storage/format/record.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
-import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
+import type { DeadShards, RebuildAllowance } from '../../engine/durability/repair/dead-shards.js';
 import type { HealResult } from '../../engine/durability/repair/heal.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
-import { OUTAGE_POLL_MS, REBUILD_PLAN_MS } from '../limits.js';
+import { OUTAGE_POLL_MS, REBUILD_HEADROOM_SHARE, REBUILD_PLAN_MS, SHARED_CAPACITY_MS } from '../limits.js';
 import { OutageTimes } from '../members/outage-times.js';
 import type { PlannedOutages } from '../members/planned-outages.js';
 import {
+  HEADROOM_TEXT,
   rebuildObstacles,
-  withOtherPartitions,
+  takesAnotherShard,
+  withOtherPools,
   type DiskUse,
   type Obstacle,
   type RebuildScene,
@@ -61,10 +69,27 @@ export interface Rebuild {
 
 /** What was decided about a dead disk. */
 interface Plan {
+  /** The classes whose codes do not fit on the other disks. */
   readonly obstacles: readonly Obstacle[];
   /** The disk has shards, and heal may rebuild some. */
   readonly hasWork: boolean;
 }
+
+/** Heal has left out blobs for lack of room. */
+interface Shortage {
+  /** The room of each disk when the last one was left out. */
+  readonly roomBytes: ReadonlyMap<DiskNumber, number>;
+  /** Not even the headroom had room for a blob without a spare shard. */
+  readonly isFull: boolean;
+}
+
+/** What a blob with a spare shard may do. */
+const USUAL_ALLOWANCES: readonly RebuildAllowance[] = [{ shardsMax: Infinity, headroomShare: REBUILD_HEADROOM_SHARE }];
+/** The same for a blob without one, in order of preference. A second shard could take the room of another's first. */
+const URGENT_ALLOWANCES: readonly RebuildAllowance[] = [
+  { shardsMax: 1, headroomShare: REBUILD_HEADROOM_SHARE },
+  { shardsMax: 1, headroomShare: 0 },
+];
 
 export class DeadDisks implements DeadShards {
   readonly #options: DeadDisksOptions;
@@ -78,8 +103,9 @@ export class DeadDisks implements DeadShards {
   #planned: { readonly membership: Membership; readonly lastHeal: unknown } | undefined;
   /** The work for which heal was last started. */
   #started = '';
-  /** After heal has found no room, when it tries again. */
-  #retryAtMs: number | undefined;
+  #shortage: Shortage | undefined;
+  /** After an attempt to reclaim space has gained nothing, when the next may follow. */
+  #reclaimAtMs = -Infinity;
 
   private constructor(options: DeadDisksOptions) {
     this.#options = options;
@@ -141,45 +167,62 @@ export class DeadDisks implements DeadShards {
     return shards.flatMap(({ disk }, shard) => (mayRebuild(disk) ? [shard] : []));
   }
 
-  /**
-   * Users may fill the disks during a rebuild. It then leaves the reserve alone, which deletions and compaction need.
-   */
-  async makeRoom(location: Location): Promise<boolean> {
-    const { namespace, clock } = this.#options;
-    const { number: storageClass } = namespace.classes.defined.get(location.storageClass);
-    while (!this.#hasRoom(location)) {
-      if (this.#retryAtMs !== undefined) return false;
-      const bytes = Math.max(0, namespace.space.blobRoomOf(storageClass)) + location.bytes;
-      const hasGained = await namespace.space.reclaim({ bytes, storageClass });
-      if (!hasGained && !this.#hasRoom(location)) this.#retryAtMs = clock.monotonicMs() + REBUILD_PLAN_MS;
+  async makeRoom(location: Location, lacksRedundancy: boolean): Promise<RebuildAllowance | undefined> {
+    const allowances = lacksRedundancy ? URGENT_ALLOWANCES : USUAL_ALLOWANCES;
+    const choose = (): RebuildAllowance | undefined => allowances.find((each) => this.#hasRoom(location, each));
+    let allowance = choose();
+    let hasGained = true;
+    while (allowance === undefined && hasGained) {
+      hasGained = await this.#reclaim(location);
+      allowance = choose();
     }
-    return true;
+    if (allowance === undefined) {
+      const isFull = lacksRedundancy || this.#shortage?.isFull === true;
+      this.#shortage = { roomBytes: this.#options.storage.roomBytes(), isFull };
+    }
+    return allowance;
   }
 
-  #hasRoom(location: Location): boolean {
+  /** Gains some room for a blob, and resolves with false if there is none to gain. */
+  async #reclaim(location: Location): Promise<boolean> {
+    const { namespace, clock } = this.#options;
+    if (clock.monotonicMs() < this.#reclaimAtMs) return false;
+    const { number: storageClass } = namespace.classes.defined.get(location.storageClass);
+    const bytes = Math.max(0, namespace.space.blobRoomOf(storageClass)) + location.bytes;
+    // The task whose work has failed reports that itself.
+    const hasGained = await namespace.space.reclaim({ bytes, storageClass }).catch(orElse(false));
+    if (!hasGained) this.#reclaimAtMs = clock.monotonicMs() + REBUILD_PLAN_MS;
+    return hasGained;
+  }
+
+  /** Whether at least one shard of a dead disk finds room. The storage checks that again when it takes the space. */
+  #hasRoom(location: Location, { headroomShare }: RebuildAllowance): boolean {
     const { namespace, storage } = this.#options;
     const { name } = namespace.classes.defined.get(location.storageClass);
-    const roomBytes = storage.roomBytes();
+    const roomBytes = storage.roomBytes(headroomShare);
+    const recordBytes = recordBytesOf(location.bytes, location.k);
     const scene = this.#scene;
+    const disks = location.shards.map(({ disk }) => disk);
     // The disks that have the blob's other shards need no room.
-    const hasShard = (disk: DiskNumber): boolean =>
-      scene.isWritable(disk) && location.shards.some((place) => place.disk === disk);
-    const withRoom = { ...scene, isWritable: (disk: DiskNumber) => hasShard(disk) || (roomBytes.get(disk) ?? 0) > 0 };
-    const dead = this.shardsOf(location)
-      .map((shard) => location.shards[shard]?.disk)
-      .filter((disk) => disk !== undefined);
-    return dead.every((disk) => rebuildObstacles(withRoom, disk).every((each) => each.name !== name));
+    const holders = disks.filter(scene.isWritable);
+    const withRoom = { ...scene, isWritable: (disk: DiskNumber) => (roomBytes.get(disk) ?? 0) >= recordBytes };
+    const deadShards = this.shardsOf(location);
+    const dead = disks.filter((_, shard) => deadShards.includes(shard));
+    return dead.every((disk) => takesAnotherShard(withRoom, disk, name, holders));
   }
 
   /**
    * Returns what would keep each active data disk from being rebuilt if it died now, or undefined if the shards are not
-   * counted yet.
+   * counted yet or a shared disk does not answer. A rebuild must fit with the headroom left.
+   * @param shared the file system of each disk that another pool uses too
    */
-  async outlook(): Promise<Map<DiskNumber, Obstacle[]> | undefined> {
+  async outlook(shared: ReadonlyMap<DiskNumber, string> = new Map()): Promise<Map<DiskNumber, Obstacle[]> | undefined> {
     const counted = await this.#options.contents.current();
     if (counted === undefined) return undefined;
     const ownUse = await this.#measure(counted);
-    const use = withOtherPartitions(ownUse, await this.#usedBytesOfStores());
+    const usedBytes = await this.#usedBytesOfShared(shared);
+    if (usedBytes === undefined) return undefined;
+    const use = withOtherPools(ownUse, usedBytes);
     const disks = this.#options.diskSet.membership.members.filter(
       ({ role, state }) => role === 'data' && state === 'active',
     );
@@ -215,7 +258,10 @@ export class DeadDisks implements DeadShards {
     if (state === 'paused') return 'heal is paused';
     // Another heal follows, or the next plan finds out whether one can.
     if (jobs.isActive('heal') || this.#isPlanOld || this.#work !== this.#started) return undefined;
-    if (this.#retryAtMs !== undefined) return 'the other disks have no room at present';
+    if (this.#shortage?.isFull === true) return 'the other disks have no room left';
+    if (this.#shortage !== undefined) {
+      return `the other disks have no room left, apart from the ${HEADROOM_TEXT} that stays free for new data`;
+    }
     if (state === 'cancelled') return 'heal was cancelled, and starts again within ten minutes';
     return state === 'failed' ? `heal has not finished: ${message ?? 'it gave no reason'}` : undefined;
   }
@@ -264,13 +310,23 @@ export class DeadDisks implements DeadShards {
       this.#planAtMs = -Infinity;
     }
     if (this.#isPlanOld || this.#options.clock.monotonicMs() >= this.#planAtMs) await this.#plan(dead);
-    if (this.#options.clock.monotonicMs() >= (this.#retryAtMs ?? Infinity)) {
-      this.#retryAtMs = undefined;
-      this.#started = '';
-    }
+    await this.#endShortage();
     await this.#startHeal();
     await this.#refill(duties);
     await this.#times.save();
+  }
+
+  /** Lets heal start again once a disk has gained room. */
+  async #endShortage(): Promise<void> {
+    const { storage, jobs, clock } = this.#options;
+    if (!this.hasShards) this.#shortage = undefined;
+    const before = this.#shortage?.roomBytes;
+    if (before === undefined || jobs.isActive('heal') || clock.monotonicMs() < this.#reclaimAtMs) return;
+    await storage.capacity();
+    const hasGained = [...storage.roomBytes()].some(([disk, bytes]) => bytes > (before.get(disk) ?? 0));
+    if (!hasGained) return;
+    this.#shortage = undefined;
+    this.#started = '';
   }
 
   /**
@@ -297,27 +353,23 @@ export class DeadDisks implements DeadShards {
     const { diskSet, jobs, contents, clock } = this.#options;
     const planned = { membership: diskSet.membership, lastHeal: jobs.history('heal')[0] };
     const disks = dead.filter((disk) => this.#holdsData(disk));
-    // During a heal, the count lags behind the free space, and the moved shards would take room twice.
+    // During a heal, a count would soon be outdated.
     if (jobs.isActive('heal') && disks.length > 0 && disks.every((disk) => this.#plans.get(disk)?.hasWork)) return;
     const plans = new Map<DiskNumber, Plan>();
     if (disks.length > 0) {
       const counted = await contents.current();
       if (counted === undefined || contents.isOutdated) return;
-      const use = await this.#measure(counted);
-      for (const disk of disks) plans.set(disk, this.#planFor(disk, counted, use));
+      for (const disk of disks) plans.set(disk, this.#planFor(disk, counted));
     }
     this.#plans = plans;
     this.#planned = planned;
     this.#planAtMs = clock.monotonicMs() + REBUILD_PLAN_MS;
-    const lacksRoom = [...plans.values()].some(({ obstacles }) => obstacles.some(({ lacks }) => lacks === 'room'));
-    // The space of deleted data may be enough. The next plan finds out.
-    if (lacksRoom) await this.#options.namespace.space.reclaim();
   }
 
-  #planFor(disk: DiskNumber, counted: CountedContents, use: DiskUse): Plan {
+  #planFor(disk: DiskNumber, counted: CountedContents): Plan {
     const { defined } = this.#options.namespace.classes;
     const holdsShards = counted.codes.filter(({ disks, isBorrowed }) => disks.has(disk) && !isBorrowed);
-    const obstacles = rebuildObstacles(this.#scene, disk, holdsShards.length > 0 ? use : undefined);
+    const obstacles = rebuildObstacles(this.#scene, disk);
     const hasWork = holdsShards.some(({ storageClass }) =>
       obstacles.every(({ name }) => name !== defined.get(storageClass).name),
     );
@@ -334,16 +386,23 @@ export class DeadDisks implements DeadShards {
       }
     }
     await storage.capacity();
-    return { shardBytes: this.#bytesByClass(disks), roomBytes: storage.roomBytes(), reclaimableBytes };
+    const roomBytes = storage.roomBytes(REBUILD_HEADROOM_SHARE);
+    return { shardBytes: this.#bytesByClass(disks), roomBytes, reclaimableBytes };
   }
 
-  async #usedBytesOfStores(): Promise<Map<DiskNumber, number>> {
+  /** Returns the used space of the stores, and of the file systems in `shared`. Disks on one of them divide it. */
+  async #usedBytesOfShared(shared: ReadonlyMap<DiskNumber, string>): Promise<Map<DiskNumber, number> | undefined> {
     const usedBytes = new Map<DiskNumber, number>();
     for (const { member, disk } of this.#options.diskSet.members()) {
-      if (member.role !== 'data' || disk?.remote !== true) continue;
-      // The health reports a store that fails.
-      const capacity = await disk.capacity().catch(ignoreFailure);
-      if (capacity !== undefined) usedBytes.set(member.number, capacity.totalBytes - capacity.freeBytes);
+      const fileSystem = shared.get(member.number);
+      if (member.role !== 'data' || disk === undefined) continue;
+      if (disk.remote !== true && fileSystem === undefined) continue;
+      const asking = disk.capacity().catch(ignoreFailure);
+      const capacity = await within(this.#options.clock, SHARED_CAPACITY_MS, asking);
+      // The health reports the disk.
+      if (capacity === undefined) return undefined;
+      const sharers = [...shared.values()].filter((each) => each === fileSystem).length;
+      usedBytes.set(member.number, (capacity.totalBytes - capacity.freeBytes) / Math.max(1, sharers));
     }
     return usedBytes;
   }

@@ -14,7 +14,7 @@ import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../data/disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../data/disk/disk-set.js';
 import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../../engine/durability/jobs/job.js';
-import { aboutBackup, backupCopies } from '../../engine/durability/recover/index-backup-order.js';
+import { aboutBackup, backupCopies, type BackupCopy } from '../../engine/durability/recover/index-backup-order.js';
 import {
   backupDate,
   backupName,
@@ -31,6 +31,7 @@ import type { IndexView } from '../../metadata/index/api/index-store.js';
 import type { KeptBlobs } from '../../engine/namespace/content/kept-blobs.js';
 import { renameDurably } from '../config/folders.js';
 import type { Settings } from '../config/settings.js';
+import { type ComparisonOptions, equalsIndex } from './index-comparison.js';
 
 export interface BackupJobsOptions extends Pick<ServiceDependencies, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
@@ -56,9 +57,21 @@ export interface ExportResult {
   readonly bytes: number;
 }
 
+export type Comparison = Pick<ComparisonOptions, 'isStopped'>;
+
 interface Listed {
   readonly disk?: Disk;
   readonly seconds: number;
+}
+
+async function newestOn(disks: readonly Disk[], now: number): Promise<Listed> {
+  let newest: Listed = { seconds: -Infinity };
+  for (const disk of disks) {
+    for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now))) {
+      if (seconds > newest.seconds) newest = { disk, seconds };
+    }
+  }
+  return newest;
 }
 
 /** Repeats a backup whose view a busy index has ended. The second view reads a copy of the index. */
@@ -83,14 +96,19 @@ export class BackupJobs {
   completeStamp = 0;
   /** The data in the last backup that was waiting to be packed. */
   unpackedBytes = 0;
+  /** When the index was last found to equal its newest backup, in seconds since 1970, and its log position then. */
+  unchanged: { readonly seconds: number; readonly position: number } | undefined;
   readonly #options: BackupJobsOptions;
   readonly #writer = new BackupWriter();
   /** The last backup of `renew`, and when the first one that it has replaced was written. */
   #renewed: { readonly name: string; readonly sinceMs: number } | undefined;
   /** Why the last backup failed, or lacks a copy. */
   #refusal: OperatingError | undefined;
+  /** The error of a disk that has failed the last backup for another reason than space. */
+  #diskFault: OperatingError | undefined;
   /**
-   * The newest backup at the last listing. While it is recent and its disk is there, no idle disk is woken for another
+   * The newest backup at the last listing. One that still equals the index counts as written in the present interval.
+   * While it is recent and its disk is there, no idle disk is woken for another
    * listing.
    */
   #listed: Listed = { seconds: -Infinity };
@@ -123,25 +141,52 @@ export class BackupJobs {
     ];
   }
 
-  /** Lists the backups, unless the last listing has found a recent one. */
-  async isDue(): Promise<boolean> {
-    const now = this.#options.clock.now().seconds;
+  /**
+   * Lists the backups, unless the last listing has found a recent one.
+   * @param comparison with it, no backup is due if it would equal the newest
+   */
+  async isDue(comparison?: Comparison): Promise<boolean> {
+    const { index, clock } = this.#options;
+    const now = clock.now().seconds;
+    const position = index.headPosition;
     const disks = this.#candidates();
-    if (this.isRecent && this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk)) return false;
-    let newest: Listed = { seconds: -Infinity };
-    for (const disk of disks) {
-      for (const seconds of (await listBackups(disk, now)).map((file) => backupDate(file, now))) {
-        if (seconds > newest.seconds) newest = { disk, seconds };
-      }
+    const isListed = this.#listed.seconds <= now && disks.some((disk) => disk === this.#listed.disk);
+    if (isListed && this.isRecent) return false;
+    if (!isListed || this.unchanged?.position !== position) {
+      const newest = await newestOn(disks, now);
+      const compares = comparison !== undefined && !this.#isWithinInterval(newest);
+      const isUnchanged = compares && (await this.#equalsNewest(comparison).catch(orElse(false)));
+      this.#listed = newest;
+      if (!isUnchanged) return !this.isRecent;
     }
-    this.#listed = newest;
-    return !this.isRecent;
+    this.unchanged = { seconds: now, position };
+    // Intervals that count from 1970 let a daily comparison follow the other daily work, while the disks are awake.
+    const intervalSeconds = this.#options.settings().snapshotIntervalMs / 1000;
+    this.#listed = { ...this.#listed, seconds: now - (now % intervalSeconds) };
+    return false;
+  }
+
+  /** It reads every copy, because a new backup would have replaced a damaged one (I15). */
+  async #equalsNewest({ isStopped }: Comparison): Promise<boolean> {
+    const copies = await this.#newestCopies();
+    const [newest] = copies;
+    const nowSeconds = this.#options.clock.now().seconds;
+    if (newest === undefined || newest.seconds > nowSeconds || this.#areTooFew(copies)) return false;
+    for (const { disk, name } of copies) {
+      const isEqual = await equalsIndex(disk, name, { ...this.#options, isStopped });
+      if (!isEqual) return false;
+    }
+    return true;
   }
 
   /** Whether the last listing has found a backup that is still younger than the interval. */
   get isRecent(): boolean {
+    return this.#isWithinInterval(this.#listed);
+  }
+
+  #isWithinInterval({ seconds }: Listed): boolean {
     const { clock, settings } = this.#options;
-    return (clock.now().seconds - this.#listed.seconds) * 1000 < settings().snapshotIntervalMs;
+    return (clock.now().seconds - seconds) * 1000 < settings().snapshotIntervalMs;
   }
 
   /**
@@ -167,19 +212,27 @@ export class BackupJobs {
    * get.
    */
   async lacksCopies(): Promise<boolean> {
+    const copies = await this.#newestCopies();
+    return copies.length > 0 && this.#areTooFew(copies);
+  }
+
+  async #newestCopies(): Promise<BackupCopy[]> {
     const { diskSet, clock } = this.#options;
     const disks = diskSet
       .members()
       .map(({ disk }) => disk)
       .filter((disk) => disk !== undefined);
     const copies = await backupCopies(disks, clock.now().seconds, this.cipher);
-    const [newest] = copies;
+    return copies.filter(({ name }) => name === copies[0]?.name);
+  }
+
+  #areTooFew(copies: readonly BackupCopy[]): boolean {
+    const { diskSet } = this.#options;
     const active = this.#candidates();
     const others = active.filter((disk) => diskSet.members().some((each) => each.disk === disk && !each.member.voter));
     const lacks = (some: readonly Disk[]): boolean =>
-      copies.filter(({ name, disk }) => name === newest?.name && some.includes(disk)).length <
-      Math.min(some.length, this.#copiesWanted());
-    return newest !== undefined && (lacks(active) || lacks(others));
+      copies.filter(({ disk }) => some.includes(disk)).length < Math.min(some.length, this.#copiesWanted());
+    return lacks(active) || lacks(others);
   }
 
   /**
@@ -188,7 +241,7 @@ export class BackupJobs {
    */
   async take(context?: JobContext): Promise<BackupResult> {
     const write = (urgent: boolean): Promise<BackupResult> =>
-      withSecondView(() => this.#write(new Counted(context, this.#options.clock), urgent));
+      this.#writeOnWorkingDisks(() => new Counted(context, this.#options.clock), urgent);
     let result = await write(false).catch((thrown: unknown) => {
       if (this.#refusal?.code !== 'ENOSPC') throw thrown;
     });
@@ -210,7 +263,7 @@ export class BackupJobs {
     const { clock, settings } = this.#options;
     const before = this.completeStamp;
     const write = (): Promise<BackupResult> =>
-      withSecondView(() => this.#write(new Counted(undefined, clock, checkRunning), true));
+      this.#writeOnWorkingDisks(() => new Counted(undefined, clock, checkRunning), true);
     let result = await write().catch(ignoreFailure);
     checkRunning();
     if (result === undefined || this.completeStamp === before) {
@@ -227,11 +280,35 @@ export class BackupJobs {
     await this.#expire(settings().snapshotKeep, name, replaces && previous.name !== name ? previous.name : undefined);
   }
 
+  /** A failing disk is the cause even if the others were full, because it would have had the room. */
   #incomplete(): OperatingError {
-    return this.#refusal ?? new OperatingError('EIO', 'too few disks can store an index backup');
+    return this.#diskFault ?? this.#refusal ?? new OperatingError('EIO', 'too few disks can store an index backup');
   }
 
-  async #write(counted: Counted, urgent: boolean): Promise<BackupResult> {
+  /**
+   * Writes a backup, and repeats it at once on the other disks if a failing disk has cost it a copy. Each repetition
+   * leaves out at least one more disk.
+   */
+  async #writeOnWorkingDisks(newCounted: () => Counted, urgent: boolean): Promise<BackupResult> {
+    const failed = new Set<Disk>();
+    this.#diskFault = undefined;
+    for (;;) {
+      const failedBefore = failed.size;
+      const othersTakeMore = (copies: number): boolean => {
+        const others = this.#candidates().filter((disk) => !failed.has(disk));
+        return failed.size > failedBefore && copies < Math.min(others.length, this.#copiesWanted());
+      };
+      try {
+        const result = await withSecondView(() => this.#write(newCounted(), urgent, failed));
+        if (!othersTakeMore(result.disks.length)) return result;
+      } catch (thrown) {
+        if (!isErrno(thrown, 'EIO') || !othersTakeMore(0)) throw thrown;
+      }
+    }
+  }
+
+  /** @param failed the disks to leave out; it gains those that fail for another reason than space */
+  async #write(counted: Counted, urgent: boolean, failed: Set<Disk>): Promise<BackupResult> {
     const { index, kept, diskSet, clock, log } = this.#options;
     const { view, stamp, unpackedBytes } = await kept.viewForBackup();
     this.#refusal = undefined;
@@ -242,17 +319,23 @@ export class BackupJobs {
       // A backup must not contain changes that a power cut could undo.
       await index.durable(view.position);
       const disks = await this.#writer.write({
-        disks: this.#candidates(),
+        disks: this.#candidates().filter((disk) => !failed.has(disk)),
         copies: diskSet.membership.m + 1,
         name,
         urgent,
         pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)),
         onFailure: (disk, error) => {
           this.#refusal = error;
+          if (error.code !== 'ENOSPC') {
+            failed.add(disk);
+            this.#diskFault = error;
+          }
           log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
         },
       });
       if (disks.length <= diskSet.membership.m) {
+        // A disk that has just died no longer counts among those that could have a copy.
+        if (failed.size > 0) await diskSet.probeNow();
         log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
       }
       if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);

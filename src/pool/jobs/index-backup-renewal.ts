@@ -15,12 +15,14 @@ import type { Membership } from '../../data/disk/identity/membership.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { ExternalLog } from '../../metadata/quorum/api/quorum-log.js';
+import { whileOfflineText } from '../../base/values/disk-text.js';
 import {
   KEPT_BLOBS_MS,
   KEPT_FREE_SHARE,
   RENEWAL_PAUSE_FACTOR,
   RENEWAL_PAUSE_MS,
   RENEWAL_POLL_MS,
+  RENEWAL_RETRY_MS,
   KEPT_BLOBS_PLACED_MS,
 } from '../limits.js';
 import { indexGroup } from '../members/index-protection.js';
@@ -28,7 +30,7 @@ import type { BackupJobs } from './index-backup-job.js';
 import { IndexBackupRoom } from './index-backup-room.js';
 
 export interface RenewalOptions extends Pick<ServiceDependencies, 'diskSet' | 'storage' | 'tasks' | 'clock' | 'log'> {
-  readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore'>;
+  readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore' | 'unreadable'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'unpackedBytes' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;
   readonly index: Pick<IndexStore, 'get'>;
@@ -46,6 +48,8 @@ export class IndexBackupRenewal {
   /** When the kept blobs have waited long enough. Those of an earlier daemon have. */
   #dueMs: number | undefined = -Infinity;
   #notBeforeMs = -Infinity;
+  /** After a failure, when `releaseNow` tries again. */
+  #retryAtMs = -Infinity;
   #releasedStamp = 0;
   /** The membership for which the copies of the newest backup were counted. */
   #counted: Membership | undefined;
@@ -64,6 +68,7 @@ export class IndexBackupRenewal {
   }
 
   start(): void {
+    this.#options.namespace.space.releaseFailure = () => this.failure;
     this.#task.start();
   }
 
@@ -84,7 +89,7 @@ export class IndexBackupRenewal {
   releaseNow(): Promise<boolean> {
     const { namespace, clock } = this.#options;
     return this.#lock.enqueue(async () => {
-      if (this.failure !== undefined && clock.monotonicMs() < this.#notBeforeMs) return false;
+      if (this.failure !== undefined && clock.monotonicMs() < this.#retryAtMs) return false;
       return (await namespace.kept.any()) && this.#attempt(true);
     });
   }
@@ -142,6 +147,7 @@ export class IndexBackupRenewal {
     const startMs = clock.monotonicMs();
     const dueMs = this.#dueMs;
     try {
+      await this.#checkReadable();
       if (renews) {
         this.#dueMs = undefined;
         await backups.renew(() => this.#checkRunning());
@@ -164,8 +170,23 @@ export class IndexBackupRenewal {
     const endMs = clock.monotonicMs();
     if (renews || this.failure !== undefined) {
       this.#notBeforeMs = endMs + Math.max(RENEWAL_PAUSE_MS, RENEWAL_PAUSE_FACTOR * (endMs - startMs));
+      this.#retryAtMs = this.failure?.code === 'ENOSPC' ? this.#notBeforeMs : endMs + RENEWAL_RETRY_MS;
     }
     return this.failure === undefined;
+  }
+
+  /** The kept blobs, and the backup that refers to them, may be all that is left of data that has moved (I21). */
+  async #checkReadable(): Promise<void> {
+    const { kept, unreadable } = this.#options.namespace;
+    const disks = (await kept.any()) ? await unreadable.findAwaitedDisks() : [];
+    if (disks.length === 0) return;
+    throw new OperatingError(
+      'EIO',
+      `old copies are kept, because some data cannot be read ${whileOfflineText(disks)}`,
+      {
+        hint: 'Bring the disks back. If they are dead, replace them with "ostraka disk replace --force".',
+      },
+    );
   }
 
   #checkRunning(): void {

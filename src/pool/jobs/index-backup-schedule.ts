@@ -1,15 +1,16 @@
 /**
- * Starts an index backup when the newest one is older than `index-backup-interval`. It looks soon after the start, at
- * intervals, and before the daemon stops, so that a pool that is mounted only briefly gets its backups too. A backup
- * that is due and missing affects the health.
+ * Starts an index backup when the newest one is older than `index-backup-interval` and differs from the index. It looks
+ * soon after the start, at intervals, and before the daemon stops, so that a pool that is mounted only briefly gets its
+ * backups too. A backup that is due and missing affects the health.
  */
 import { within } from '../../base/async/waiting.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
+import type { Task } from '../../base/tasks/task.js';
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { BACKUP_FIRST_MS, BACKUP_POLL_MS, BACKUP_STOP_MS } from '../limits.js';
-import type { BackupJobs } from './index-backup-job.js';
+import type { BackupJobs, Comparison } from './index-backup-job.js';
 import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 20;
@@ -32,16 +33,16 @@ export class IndexBackupSchedule {
   }
 
   start(tasks: Supervisor): void {
-    const work = { step: () => this.#startIfDue(!this.#hasLooked), undone: () => this.#missing() };
-    tasks
-      .add({
-        name: 'index-backup',
-        what: 'the periodic index backup',
-        effect: 'reads',
-        everyMs: BACKUP_POLL_MS,
-        ...work,
-      })
-      .start(BACKUP_FIRST_MS);
+    const comparison = { isStopped: (): boolean => task.stopped };
+    const work = { step: () => this.#startIfDue(!this.#hasLooked, comparison), undone: () => this.#missing() };
+    const task: Task = tasks.add({
+      name: 'index-backup',
+      what: 'the periodic index backup',
+      effect: 'reads',
+      everyMs: BACKUP_POLL_MS,
+      ...work,
+    });
+    task.start(BACKUP_FIRST_MS);
   }
 
   /**
@@ -66,13 +67,18 @@ export class IndexBackupSchedule {
     }
   }
 
-  /** @param sparesEmpty the backup of an empty pool would put off that of its first files for a whole interval */
-  async #startIfDue(sparesEmpty: boolean): Promise<void> {
+  /**
+   * @param sparesEmpty the backup of an empty pool would put off that of its first files for a whole interval
+   * @param comparison a daemon that is stopping gives none, or each command on a closed pool would repeat it
+   */
+  async #startIfDue(sparesEmpty: boolean, comparison?: Comparison): Promise<void> {
     const { index, backups, jobs } = this.#options;
     const isSpared = sparesEmpty && (await index.scan(tableRange(TABLES.inode, 2))).length < 2;
-    const isDue = (await backups.isDue()) && !isSpared;
+    // Only a new backup ends the report of a job that has failed.
+    const mayCompare = jobs.status('snapshot').state !== 'failed' && !jobs.isActive('snapshot');
+    const isDue = (await backups.isDue(mayCompare ? comparison : undefined)) && !isSpared;
     this.#hasLooked = true;
-    if (isDue) await jobs.start('snapshot');
+    if (isDue && comparison?.isStopped() !== true) await jobs.start('snapshot');
   }
 
   #missing(): OperatingError | undefined {

@@ -1,9 +1,14 @@
-/** Starts a scrub whenever the setting `scrub-interval` has passed since the last one began, whoever started that. */
+/**
+ * Starts a scrub whenever the setting `scrub-interval` has passed since the last one began, whoever started that. A new
+ * pool has nothing to verify, so its first scrub is due one interval after its first opening.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import type { TaskSpec } from '../../base/tasks/task.js';
 import type { JobRun } from '../../engine/durability/jobs/progress.js';
 import type { Deadline } from '../../engine/durability/scrub/deadline.js';
+import type { ScrubResult } from '../../engine/durability/scrub/scrub.js';
+import { MONTHLY_SCRUB_MS, SCRUB_DAYS_MAX } from '../config/settings.js';
 import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 5000;
@@ -13,34 +18,66 @@ const POLL_MS = 5000;
  */
 const PAUSE_SECONDS = DAY_SECONDS / 2;
 
+/** After a run that has skipped a disk, the next is due after this share of the interval. */
+const SKIPPED_SHARE = 0.25;
+
+function hasSkippedDisks(run: JobRun | undefined): boolean {
+  const { skippedDisks = [] } = (run?.result ?? {}) as Partial<ScrubResult>;
+  return skippedDisks.length > 0;
+}
+
 /**
  * Returns when the next scrub is due, in seconds since 1970. A run that lies in the future, by a wrong clock, does not
  * count.
  * @param runs newest first
+ * @param presetAt see `PoolSettings.scrubPresetAt`
  */
-export function nextScrub(runs: readonly JobRun[], intervalSeconds: number, nowSeconds: number): number {
+export function nextScrub(
+  runs: readonly JobRun[],
+  intervalSeconds: number,
+  nowSeconds: number,
+  presetAt?: number,
+): number {
   const past = runs.filter(({ finishedAt }) => finishedAt <= nowSeconds + PAUSE_SECONDS);
   // A run that has found damage has failed, but has read everything.
   const whole = past.find(({ outcome, result }) => outcome !== 'cancelled' && result !== null);
+  const beganAt = presetAt !== undefined && presetAt <= nowSeconds + PAUSE_SECONDS ? presetAt : -Infinity;
   return Math.max(
     nowSeconds,
-    (whole?.startedAt ?? -Infinity) + intervalSeconds,
+    (whole?.startedAt ?? beganAt) + intervalSeconds * (hasSkippedDisks(whole) ? SKIPPED_SHARE : 1),
     (past[0]?.finishedAt ?? -Infinity) + PAUSE_SECONDS,
   );
+}
+
+/**
+ * Returns the seconds after which the daemon starts a scrub. A month may have 31 days, so a monthly interval would end
+ * just before a monthly timer fires, and both would scrub. The daemon then steps in only if the timer has failed to.
+ */
+export function scrubWaitSeconds(scrubIntervalMs: number, hasTimer: boolean): number {
+  const leavesToTimer = hasTimer && scrubIntervalMs >= MONTHLY_SCRUB_MS;
+  return leavesToTimer ? SCRUB_DAYS_MAX * DAY_SECONDS : scrubIntervalMs / 1000;
 }
 
 export interface ScrubScheduleOptions {
   readonly jobs: Pick<JobRunner, 'isActive' | 'history' | 'start'>;
   readonly clock: Pick<Clock, 'now'>;
   readonly settings: () => { readonly scrubIntervalMs: number };
+  /** See `PoolSettings.scrubPresetAt`. */
+  readonly presetAt?: () => number | undefined;
+  /** Whether a systemd timer starts scrubs too. */
+  readonly hasTimer?: (() => Promise<boolean>) | undefined;
 }
 
-export function scrubSchedule({ jobs, clock, settings }: ScrubScheduleOptions): TaskSpec {
+export function scrubSchedule({ jobs, clock, settings, presetAt, hasTimer }: ScrubScheduleOptions): TaskSpec {
   const step = async (): Promise<void> => {
     const { scrubIntervalMs } = settings();
     const { seconds } = clock.now();
     if (scrubIntervalMs === 0 || jobs.isActive('scrub')) return;
-    if (nextScrub(jobs.history('scrub'), scrubIntervalMs / 1000, seconds) > seconds) return;
+    const isDueAfter = (waitSeconds: number): boolean =>
+      nextScrub(jobs.history('scrub'), waitSeconds, seconds, presetAt?.()) <= seconds;
+    if (!isDueAfter(scrubIntervalMs / 1000)) return;
+    const isTimed = (await hasTimer?.()) === true;
+    if (!isDueAfter(scrubWaitSeconds(scrubIntervalMs, isTimed))) return;
     const deadline: Deadline = { from: seconds, at: seconds + scrubIntervalMs / 1000 };
     await jobs.start('scrub', { deadline });
   };

@@ -22,7 +22,7 @@ import type { MetadataAudit } from '../../engine/durability/metadata/metadata-au
 import { Convert } from '../../engine/durability/repair/convert.js';
 import { Compact } from '../../engine/durability/space/compact.js';
 import { Dedup } from '../../engine/durability/space/dedup.js';
-import { freeStranded } from '../../engine/durability/space/orphans.js';
+import { freePostponed, freeStranded } from '../../engine/durability/space/orphans.js';
 import { SearchScope } from '../../engine/durability/space/search-scope.js';
 import { Rebalance } from '../../engine/durability/repair/rebalance.js';
 import { Scrub } from '../../engine/durability/scrub/scrub.js';
@@ -56,6 +56,8 @@ const HEAL_IN_SCRUB_MS = 60_000;
  * each start.
  */
 const COUNT_INTERVAL_MS = 24 * 3_600_000;
+/** The count at midnight is left out if the last one began less than this before. */
+const COUNT_PAUSE_MS = 3_600_000;
 /** The delay before a failed search for stranded records is retried. The search reads all segments. */
 const SWEEP_RETRY_MS = 600_000;
 /**
@@ -63,6 +65,9 @@ const SWEEP_RETRY_MS = 600_000;
  * rotating disks.
  */
 const SWEEP_FIRST_MS = 5000;
+/** How long a command waits for the search for stranded records, and how often it looks. */
+const SEARCH_WAIT_MS = 30_000;
+const SEARCH_POLL_MS = 200;
 /**
  * How long a write that needs space waits for the release of a deleted snapshot, before it looks at the free space
  * again.
@@ -118,6 +123,8 @@ export class Services {
   /** The search for stranded records must run again. */
   #sweepWanted: boolean;
   #sweeping: Promise<void> | undefined;
+  /** When the postponed records were last judged, and the heal before that. */
+  #searched: { readonly atMs: number; readonly lastHeal?: unknown } = { atMs: -Infinity };
   #healWanted = true;
   /** Counts the requests for a heal, to detect one that arrives while `#startHeal` is deciding. */
   #healRequests = 0;
@@ -153,10 +160,19 @@ export class Services {
     this.#scope = options.external && new SearchScope(options);
     this.#collector = new Collector(options);
     this.#compactor = new Compactor({ ...options, disks: diskSet, usage: namespace.activity });
-    this.#heal = new Heal({ ...options, disks: diskSet, usage: namespace.activity });
+    this.#heal = new Heal({
+      ...options,
+      disks: diskSet,
+      usage: namespace.activity,
+      releaseOld: () => this.renewal.releaseNow(),
+    });
     jobs.register(this.#heal);
     const movers = { ...options, disks: diskSet, usage: namespace.activity };
-    this.#drain = new Drain(movers);
+    this.#drain = new Drain({
+      ...movers,
+      isSearching: () => this.isSearching,
+      hasUnreadableData: () => namespace.unreadable.exists(),
+    });
     jobs.register(this.#drain);
     const rebalance = new Rebalance(movers);
     jobs.register(rebalance);
@@ -184,6 +200,7 @@ export class Services {
       // Records that were freed while a disk was offline are still on it.
       this.#strandedPossible = true;
       this.#diskLeft ||= disk === undefined;
+      this.#searched = { atMs: -Infinity };
       if (disk === undefined) return;
       this.#sweepWanted = true;
       for (const task of tasks.all()) task.retry();
@@ -203,6 +220,7 @@ export class Services {
       usage: namespace.activity,
       repair: async (blob, shard) => {
         this.#countBadShard(undefined);
+        this.#options.storage.doubtReadability();
         await recordEndangered(this.#options.index, new Map([[blob, [shard]]]));
         this.#scrubWaits = false;
         this.#wantHeal();
@@ -244,7 +262,7 @@ export class Services {
     if (external !== undefined) this.#observe('checkpoint', 'the checkpoint of the index', external);
     if (this.#scope !== undefined) this.#poll('unfreed-records', 'recording unfreed records', () => this.#pollScope());
     this.#addSerial('stranded-records', 'the search for stranded records', () => this.#sweepFirst(), SWEEP_RETRY_MS);
-    this.#poll('damage', 'recording damage', () => this.#recordDamage());
+    this.#poll('damage', 'recording damage', () => this.recordDamage());
     this.#poll('heal-start', 'starting heal', (isRetry) => this.#startHeal(isRetry));
     this.#poll('drain-start', 'starting drain', (isRetry) => this.#startDrain(isRetry));
     this.#poll('convert-start', 'starting a conversion', (isRetry) => this.#conversion.round(isRetry));
@@ -253,6 +271,14 @@ export class Services {
   /** Whether a search for stranded records is running or due. */
   get isSearching(): boolean {
     return this.#sweepWanted || this.#sweeping !== undefined;
+  }
+
+  /** Waits a limited time for the search, and returns whether it has ended. */
+  async awaitSearch(): Promise<boolean> {
+    const { clock } = this.#options;
+    const endMs = clock.monotonicMs() + SEARCH_WAIT_MS;
+    while (this.isSearching && clock.monotonicMs() < endMs) await clock.sleep(SEARCH_POLL_MS);
+    return !this.isSearching;
   }
 
   /**
@@ -398,22 +424,46 @@ export class Services {
   /** Runs a search that is wanted. It holds the lock only at its start. */
   async #sweepFirst(): Promise<void> {
     await this.#lock.enqueue(async () => {
-      if (this.#stopped || !this.#sweepWanted) return;
-      this.#sweeping = this.#sweep();
+      if (this.#stopped) return;
+      if (this.#sweepWanted) this.#sweeping = this.#sweep();
+      else if (this.#arePostponedDue) this.#sweeping = this.#search(freePostponed);
+      else return;
       await within(this.#options.clock, SWEEP_FIRST_MS, this.#sweeping.catch(ignoreFailure));
     });
     await this.#sweeping?.finally(() => (this.#sweeping = undefined));
   }
 
+  /** An old copy that was kept may have become useful or needless after a heal, and whenever a disk has left. */
+  get #arePostponedDue(): boolean {
+    const { storage, jobs, clock } = this.#options;
+    const { atMs, lastHeal } = this.#searched;
+    return (
+      storage.hasPostponed && (lastHeal !== jobs.history('heal')[0] || clock.monotonicMs() - atMs >= SWEEP_RETRY_MS)
+    );
+  }
+
+  async #search(search: typeof freeStranded, filter?: SegmentFilter): Promise<void> {
+    const { jobs, clock } = this.#options;
+    const isRunning = (kind: 'heal' | 'drain'): boolean => jobs.status(kind).state === 'running';
+    const givesWay = (): boolean => isRunning('heal') || (isRunning('drain') && !this.#drain.waitsForSearch);
+    this.#searched = { atMs: clock.monotonicMs(), lastHeal: jobs.history('heal')[0] };
+    const { freedBytes, reusedRecords } = await search({
+      ...this.#options,
+      filter,
+      stopped: () => this.#stopped,
+      givesWay,
+    });
+    // A job may have lacked this space, or these shards.
+    if (freedBytes > 0) this.roomMayExist();
+    if (reusedRecords > 0) this.#wantCount();
+  }
+
   async #sweep(): Promise<void> {
-    const { diskSet, jobs } = this.#options;
-    const givesWay = (): boolean => jobs.status('heal').state === 'running' || jobs.status('drain').state === 'running';
+    const { diskSet } = this.#options;
     this.#sweepWanted = false;
     const before = diskSet.members().map(({ disk }) => disk);
     const search = async (filter?: SegmentFilter): Promise<boolean> => {
-      const { freedBytes } = await freeStranded({ ...this.#options, filter, stopped: () => this.#stopped, givesWay });
-      // A job may have lacked this space.
-      if (freedBytes > 0) this.roomMayExist();
+      await this.#search(freeStranded, filter);
       return (
         !this.#stopped && this.#storesOnline && diskSet.members().every(({ disk }, index) => disk === before[index])
       );
@@ -430,7 +480,8 @@ export class Services {
     if (!this.#stopped && same && !this.#sweepWanted) this.#strandedPossible = false;
   }
 
-  async #recordDamage(): Promise<void> {
+  /** Records the damage that readers have reported. */
+  async recordDamage(): Promise<void> {
     if (this.#damaged.size === 0) return;
     const found = new Map([...this.#damaged].map(([blob, shards]) => [blob, [...shards]]));
     await recordEndangered(this.#options.index, found);
@@ -483,13 +534,24 @@ export class Services {
     const wanted = this.#countWanted || (await this.#heal.canHelp(this.#doubtsWanted));
     if (wanted && !this.#stopped) {
       await jobs.start('heal');
-      this.#countAtMs = nowMs + COUNT_INTERVAL_MS;
+      this.#countAtMs = nowMs + this.#untilNextCountMs();
     }
     if (requests === this.#healRequests) {
       this.#healWanted = false;
       this.#countWanted = false;
       this.#doubtsWanted = false;
     }
+  }
+
+  /**
+   * A pool on one machine counts at midnight UTC, when the record of the date wakes its voters anyway. The partitions
+   * of a cluster share their stores, and should not all count at once.
+   */
+  #untilNextCountMs(): number {
+    const { clock, external } = this.#options;
+    if (external !== undefined) return COUNT_INTERVAL_MS;
+    const untilMidnightMs = COUNT_INTERVAL_MS - ((1000 * clock.now().seconds) % COUNT_INTERVAL_MS);
+    return untilMidnightMs < COUNT_PAUSE_MS ? untilMidnightMs + COUNT_INTERVAL_MS : untilMidnightMs;
   }
 
   #wantCount(): void {

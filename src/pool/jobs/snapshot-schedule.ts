@@ -5,6 +5,9 @@
  * The schedule keeps the first snapshot of each of the last N periods that have one. "Last" refers to the order of
  * creation, and the present time plays no part. Neither downtime nor a wrong clock can therefore expire the history:
  * each new snapshot displaces at most one for each kind of period.
+ *
+ * A snapshot that stands for skipped ones counts with the time of the last of those (`SnapshotNotes.dated`). It is then
+ * the first of every period that began meanwhile, and an idle time of any length counts as one period.
  */
 import { refuse } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
@@ -43,8 +46,8 @@ export function activePeriods(schedule: Schedule): Period[] {
 
 /** @throws OperatingError EINVAL */
 export function changedSchedule(present: Schedule, counts: ScheduleChange): Schedule {
-  const next = { ...present };
-  for (const period of PERIODS) next[period] = counts[period] ?? next[period];
+  const next = { ...NO_SCHEDULE };
+  for (const period of PERIODS) next[period] = counts[period] ?? present[period];
   if (PERIODS.reduce((sum, period) => sum + next[period], 0) > SCHEDULE_COUNT_MAX) {
     refuse('EINVAL', `the counts of a schedule may add up to at most ${SCHEDULE_COUNT_MAX}`);
   }

@@ -1,15 +1,24 @@
-/** Stores a pool's snapshot schedule, and takes and deletes snapshots by it. snapshot-schedule.ts has the rules. */
+/**
+ * Stores a pool's snapshot schedule and its budget, and takes and deletes snapshots by them. snapshot-schedule.ts has
+ * the rules of the periods, and snapshot-budget-keeper.ts enforces the budget.
+ */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { ignoreFailure, isErrno } from '../../base/errors.js';
+import { attempt } from '../../base/data/bytes.js';
+import { asOperatingError, ignoreFailure, isErrno, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task, Gate } from '../../base/tasks/task.js';
 import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import { decodeSetting, encodeSetting, settingKey } from '../../metadata/index/schema/pool-rows.js';
-import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
+import type { Snapshot, SnapshotStore } from '../../engine/namespace/api/snapshots.js';
+import { BudgetKeeper, type BudgetedPool } from './snapshot-budget-keeper.js';
+import { changedBudget, DEFAULT_BUDGET, formatBudget, NO_BUDGET, parseBudget } from './snapshot-budget.js';
+import type { Budget, BudgetChange } from './snapshot-budget.js';
+import { SnapshotNotes } from './snapshot-notes.js';
 import {
+  activePeriods,
   changedSchedule,
   expired,
   formatSchedule,
@@ -21,6 +30,7 @@ import {
   timeName,
 } from './snapshot-schedule.js';
 import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
+import { SnapshotSize } from './snapshot-size.js';
 
 /**
  * The clock is polled, because a timer would miss its jumps and a suspended machine. A failed round is repeated at this
@@ -30,30 +40,45 @@ const POLL_MS = 15_000;
 
 /** The row is among the operator's settings, so a recovery of the index keeps the present schedule. */
 export const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
+/** The budget has a row of its own, because earlier releases refuse a schedule with a word that they do not know. */
+export const budgetKey = (): Buffer => settingKey('snapshot-budget');
+
+/** The schedule of a cluster's new partitions. One that an earlier release has stored has no budget. */
+export type InheritedSchedule = Schedule & { readonly budget?: Budget | undefined };
 
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;
-  readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete'>;
+  readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete' | 'isUnchangedSince'>;
+  /** Without it, the budget is stored and not enforced. */
+  readonly pool?: BudgetedPool;
   /** Returns the ids of the snapshots that the next transfers continue from, or that a backup holds. */
   readonly bases?: () => Promise<ReadonlySet<number>>;
   /** Returns the schedule that a pool adopts if it has never had one. @throws OperatingError */
-  readonly inherited?: (() => Schedule | undefined) | undefined;
-  /** In a partition, it takes the place of `store.create`. */
-  readonly createPart?: ((name: string, identity: string) => Promise<unknown>) | undefined;
+  readonly inherited?: (() => InheritedSchedule | undefined) | undefined;
+  /**
+   * In a partition, it takes the place of `store.create`. A partition skips no snapshot, because its part must exist
+   * for as long as those of the others.
+   */
+  readonly createPart?: ((name: string, identity: string) => Promise<Snapshot>) | undefined;
   readonly tasks: Supervisor;
   readonly gate: Gate;
-  readonly clock: Pick<Clock, 'now'>;
+  readonly clock: Clock;
   readonly log: Log;
 }
 
 export class SnapshotScheduler {
   readonly #options: SnapshotSchedulerOptions;
   readonly #rounds = new Mutex();
+  readonly #size: SnapshotSize | undefined;
   readonly task: Task;
+  readonly notes: SnapshotNotes;
+  readonly keeper: BudgetKeeper | undefined;
 
   constructor(options: SnapshotSchedulerOptions) {
+    const { pool, index, tasks, clock, log } = options;
     this.#options = options;
-    this.task = options.tasks.add({
+    this.notes = new SnapshotNotes(index);
+    this.task = tasks.add({
       name: 'snapshot-schedule',
       what: 'the snapshot schedule',
       effect: 'writes',
@@ -61,74 +86,167 @@ export class SnapshotScheduler {
       retry: { firstMs: POLL_MS, maxMs: POLL_MS },
       step: () => this.#rounds.enqueue(() => this.#round()),
     });
+    if (pool === undefined) return;
+    this.#size = new SnapshotSize(pool.namespace, clock, () => this.stopped());
+    const keeper = new BudgetKeeper(pool, this, clock, log);
+    this.keeper = keeper;
+    // The write reports a full pool, and the next round reports why no snapshot could give way.
+    pool.namespace.space.historyReclaimer = (need) => keeper.makeRoom(need).catch(orElse(false));
+  }
+
+  async presentSize(): Promise<number> {
+    return (await this.#size?.measure()) ?? 0;
   }
 
   /** @throws DecodeError */
   async schedule(): Promise<Schedule> {
     const value = await this.#options.index.get(scheduleKey());
-    return value === undefined ? (this.#options.inherited?.() ?? NO_SCHEDULE) : parseSchedule(decodeSetting(value));
+    if (value !== undefined) return parseSchedule(decodeSetting(value));
+    return changedSchedule(NO_SCHEDULE, this.#options.inherited?.() ?? {});
+  }
+
+  /** While there is no schedule, it returns the budget that a new one would get. @throws DecodeError */
+  async budget(): Promise<Budget> {
+    const { index, inherited } = this.#options;
+    const value = await index.get(budgetKey());
+    if (value !== undefined) return parseBudget(decodeSetting(value));
+    const stored = await index.get(scheduleKey());
+    if (stored !== undefined) return attempt(() => decodeSetting(stored)) === '' ? DEFAULT_BUDGET : NO_BUDGET;
+    const adopted = inherited?.();
+    return adopted === undefined ? DEFAULT_BUDGET : budgetOfInherited(adopted);
   }
 
   /**
-   * Stores the given counts durably, and applies the schedule at once; see `task`. All five counts replace even a
-   * damaged schedule.
+   * Stores the given counts and parts of the budget durably, and applies them at once; see `task`. All five counts
+   * replace even a damaged schedule, and both amounts a damaged budget.
    */
-  async change(counts: ScheduleChange): Promise<void> {
+  async change(counts: ScheduleChange, budgetChange: BudgetChange = {}): Promise<void> {
     await this.#rounds.enqueue(async () => {
       const present = PERIODS.every((period) => counts[period] !== undefined) ? NO_SCHEDULE : await this.schedule();
-      await this.#store(changedSchedule(present, counts));
+      await this.#store(changedSchedule(present, counts), await this.#budgetAfter(budgetChange));
+      this.keeper?.reset();
     });
     this.task.run();
     await this.task.settled().catch(ignoreFailure);
   }
 
-  async #store(schedule: Schedule): Promise<void> {
+  /** Returns undefined if a damaged budget stays as it is. */
+  async #budgetAfter(change: BudgetChange): Promise<Budget | undefined> {
+    const readable = await attempt(() => this.budget());
+    if (Object.values(change).every((value) => value === undefined)) return readable;
+    const replacesAll = change.max_history !== undefined && change.min_free !== undefined;
+    const present = readable ?? (replacesAll ? NO_BUDGET : await this.budget());
+    return changedBudget(present, change);
+  }
+
+  async #store(schedule: Schedule, budget: Budget | undefined): Promise<void> {
     const { index } = this.#options;
     await index.transact(async (tx) => {
       tx.put(scheduleKey(), encodeSetting(formatSchedule(schedule)));
+      if (budget !== undefined) tx.put(budgetKey(), encodeSetting(formatBudget(budget)));
     });
     await index.durable();
+  }
+
+  /** Returns when the schedule last found that its newest snapshot still shows the pool, if it has skipped one. */
+  async skippedAt(): Promise<number | undefined> {
+    await this.notes.load();
+    const newest = this.#newest;
+    return newest && this.notes.skippedAt(newest.id);
+  }
+
+  stopped(): boolean {
+    return this.task.stopped;
+  }
+
+  /** Ends the rounds, and saves what they have noted. The pool must still be open. */
+  async stop(): Promise<void> {
+    await this.task.stop();
+    const { gate, store, log } = this.#options;
+    if (this.notes.isSaved || gate.refusal('writes') !== undefined) return;
+    await this.notes.save(store.all()).catch((thrown: unknown) => {
+      log('warn', `the skipped snapshots could not be recorded: ${asOperatingError(thrown).message}`);
+    });
+  }
+
+  get #newest(): Snapshot | undefined {
+    return this.#options.store.all().findLast(({ scheduled }) => scheduled);
   }
 
   async #round(): Promise<void> {
     const { index, inherited } = this.#options;
     const adopted = inherited !== undefined && (await index.get(scheduleKey())) === undefined ? inherited() : undefined;
-    if (adopted !== undefined) await this.#store(adopted);
+    if (adopted !== undefined) await this.#store(adopted, await this.budget());
     const schedule = await this.schedule();
+    await this.notes.load();
     try {
       await this.#take(schedule);
+      await this.#saveNotes();
     } finally {
-      // On a full pool, a lowered count is the way to make room.
+      // On a full pool, a lowered count and the budget are the ways to make room.
       await this.#prune(schedule);
+      await this.keeper?.review();
     }
   }
 
   async #take(schedule: Schedule): Promise<void> {
-    const { store, clock, log } = this.#options;
+    const { store, createPart, clock, log } = this.#options;
     const { seconds } = clock.now();
-    if (this.task.stopped || !isDue(schedule, store.all(), seconds)) return;
+    if (this.task.stopped || !isDue(schedule, this.notes.dated(store.all()), seconds)) return;
+    const newest = this.#newest;
+    if (createPart === undefined && newest !== undefined && (await store.isUnchangedSince(newest))) {
+      return this.notes.noteSkip(newest.id, seconds);
+    }
     const name = timeName(seconds, (each) => store.get(each) !== undefined);
-    const { createPart } = this.#options;
-    if (createPart === undefined) await store.create(name, { scheduled: true });
-    else await createPart(name, scheduledIdentity(seconds));
+    const { id } = await (createPart?.(name, scheduledIdentity(seconds)) ?? store.create(name, { scheduled: true }));
     log('info', 'the schedule took a snapshot', { name });
+    if (this.#size !== undefined) this.notes.noteSize(id, await this.#size.measure());
+  }
+
+  /** The notes of a pool that is still idle stay in memory, so that its disks can sleep. */
+  async #saveNotes(): Promise<void> {
+    const { store } = this.#options;
+    if (this.notes.isSaved) return;
+    const newest = this.#newest;
+    const hasSkipped = newest !== undefined && this.notes.skippedAt(newest.id) !== undefined;
+    if (hasSkipped && (await store.isUnchangedSince(newest))) return;
+    await this.notes.save(store.all());
   }
 
   async #prune(schedule: Schedule): Promise<void> {
-    const { store, clock, log } = this.#options;
+    const { store, gate, clock, log } = this.#options;
     // The schedule counts snapshots and not their age, so a wrong clock need not hold it.
-    if (this.#options.gate.refusal('deletes') !== undefined) return;
-    for (const { id, name } of expired(schedule, store.all(), clock.now().seconds)) {
-      const isBase = (await this.#options.bases?.())?.has(id) === true;
-      // The operator may have deleted it meanwhile, and used the name again.
-      if (this.task.stopped || isBase || store.get(name)?.id !== id) continue;
-      try {
-        await store.delete(name);
-        log('info', 'the schedule deleted a snapshot', { name });
-      } catch (thrown) {
-        // The operator has just deleted or held it.
-        if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'EPERM')) throw thrown;
-      }
+    if (gate.refusal('deletes') !== undefined) return;
+    for (const snapshot of expired(schedule, this.notes.dated(store.all()), clock.now().seconds)) {
+      if (await this.remove(snapshot)) log('info', 'the schedule deleted a snapshot', { name: snapshot.name });
     }
   }
+
+  /** A restore on a full pool must not make its own snapshot give way. */
+  async bases(): Promise<ReadonlySet<number>> {
+    const { bases, pool } = this.#options;
+    const ofTransfers = (await bases?.()) ?? [];
+    return new Set([...ofTransfers, ...(pool?.namespace.snapshots.restoring ?? [])]);
+  }
+
+  /** Deletes a snapshot, and returns false if it is protected or gone. */
+  async remove({ id, name }: Snapshot): Promise<boolean> {
+    const { store } = this.#options;
+    const isBase = (await this.bases()).has(id);
+    // The operator may have deleted it meanwhile, and used the name again.
+    if (this.task.stopped || isBase || store.get(name)?.id !== id) return false;
+    try {
+      await store.delete(name);
+      return true;
+    } catch (thrown) {
+      // The operator has just deleted or held it.
+      if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'EPERM')) throw thrown;
+      return false;
+    }
+  }
+}
+
+/** A schedule that is on and has no budget is from an earlier release, and keeps its meaning. */
+export function budgetOfInherited(inherited: InheritedSchedule): Budget {
+  return inherited.budget ?? (activePeriods(inherited).length > 0 ? NO_BUDGET : DEFAULT_BUDGET);
 }

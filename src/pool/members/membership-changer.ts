@@ -9,10 +9,12 @@
  *     └──replace, remove --force (if it is offline)──▶ failed ──automatically, once it has no shards──▶ gone
  *                                                        └──drain (if it is back)──▶ draining
  *
- * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is
- * created with the pool, and stopped before the log closes.
+ * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. While data
+ * cannot be read, a disk that may have old copies stays too (I21). It is created with the pool, and stopped before the
+ * log closes.
  */
 import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
+import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
 import { must } from '../../base/assert.js';
 import type { Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -40,12 +42,15 @@ export interface MembershipChangerOptions extends Pick<
 > {
   readonly quorum: QuorumLog;
   readonly random: Random;
-  readonly deadDisks: DeadMembers;
+  readonly deadDisks: DeadMembers & Pick<DeadShards, 'absent'>;
   readonly classes: Pick<PoolClasses, 'defined' | 'setGroup' | 'define' | 'recordStandard'>;
   /** Returns whether any blob has a shard on this disk. */
   readonly namesDisk: (disk: DiskNumber) => Promise<boolean>;
   /** Returns the number of blobs that could not be read without this disk. */
   readonly blobsThatNeed: (disk: DiskNumber) => Promise<number>;
+  readonly hasUnreadableData: () => Promise<boolean>;
+  /** Waits a limited time for the search for old copies of shards, and returns whether it has ended. */
+  readonly awaitSearch: () => Promise<boolean>;
   /** Creates an empty directory for a new witness. Undefined if the environment has no place for one. */
   readonly makeWitness: ((number: DiskNumber) => Promise<string | undefined>) | undefined;
   /** Returns the groups of members that share a device. The number after the last stands for a new witness. */
@@ -187,7 +192,10 @@ export class MembershipChanger {
       }
       let next: MemberState = state;
       if (state === 'active') next = this.#canBeRead(old) ? 'draining' : 'failed';
-      if (next === 'failed' && !force) await this.#refuseLoss(old);
+      if (next === 'failed' && !force) {
+        await this.#refuseLoss(old);
+        if (this.#options.deadDisks.absent.includes(old)) await this.#refuseOldCopies(old);
+      }
       const member = this.#newMember({ ...disk, zone: disk.zone ?? zone });
       const after = [...members.map((each) => (each.number === old ? { ...each, state: next } : each)), member];
       const { classes } = this.#options;
@@ -261,6 +269,7 @@ export class MembershipChanger {
   remove(number: DiskNumber, force: boolean): Promise<boolean> {
     return this.#whileLeaving(number, async () => {
       const { role, state } = this.member(number);
+      if (role === 'data' && !force) await this.#refuseOldCopies(number);
       if (role === 'data' && state === 'draining') this.#refuseNeeded(number);
       if (role === 'data' && state === 'active') {
         const mayGo = force || (this.#options.deadDisks.has(number) && !(await this.#options.namesDisk(number)));
@@ -285,7 +294,7 @@ export class MembershipChanger {
         this.#refuseTooFew(number);
         await this.#refuseLoss(number);
         await this.#setState(number, 'failed');
-      } else if (role === 'data' && state === 'draining' && (await this.#options.namesDisk(number))) {
+      } else if (role === 'data' && state === 'draining' && (await this.#mayHaveShards(number))) {
         if (!force || this.#canBeRead(number)) {
           throw new OperatingError('EBUSY', `disk ${number} is not empty yet`, {
             hint: 'Wait until "ostraka disk drain --watch" is done.',
@@ -306,6 +315,12 @@ export class MembershipChanger {
       }
       return !this.membership.members.some((member) => member.number === number);
     });
+  }
+
+  /** An offline disk may have old copies of the data that cannot be read. */
+  async #mayHaveShards(number: DiskNumber): Promise<boolean> {
+    if (await this.#options.namesDisk(number)) return true;
+    return !this.#canBeRead(number) && this.#options.hasUnreadableData();
   }
 
   /** @throws OperatingError ENOENT */
@@ -382,6 +397,20 @@ export class MembershipChanger {
         subcode: SUBCODES.wouldLoseData,
       },
     );
+  }
+
+  /** No row names the shards that a disk had before its rebuild, but they may be all that is left. */
+  async #refuseOldCopies(number: DiskNumber): Promise<void> {
+    const { diskSet, awaitSearch, hasUnreadableData } = this.#options;
+    if (!(await hasUnreadableData())) return;
+    const isOnline = diskSet.disk(number) !== undefined;
+    if (isOnline && (await awaitSearch())) return;
+    throw new OperatingError('EIO', `some data cannot be read, and disk ${number} may have old copies of its shards`, {
+      hint: isOnline
+        ? 'The pool is searching for them. Keep it mounted, and try again later.'
+        : 'Bring it back. If it is dead, use --force.',
+      subcode: SUBCODES.wouldLoseData,
+    });
   }
 
   async #setState(number: DiskNumber, state: MemberState): Promise<void> {
@@ -470,7 +499,7 @@ export class MembershipChanger {
   async #removeIfEmpty(number: DiskNumber): Promise<void> {
     const member = this.membership.members.find((each) => each.number === number);
     if (member === undefined || member.state === 'active') return;
-    if (member.role === 'data' && (await this.#options.namesDisk(number))) return;
+    if (member.role === 'data' && (await this.#mayHaveShards(number))) return;
     if (member.voter && !this.membership.members.some((other) => other.voter && other !== member)) {
       throw new OperatingError(
         'EBUSY',

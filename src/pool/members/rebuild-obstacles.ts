@@ -6,6 +6,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { Member } from '../../data/disk/identity/membership.js';
 import { shardBytesThatFit } from '../../data/storage/disks/capacity.js';
+import { REBUILD_HEADROOM_SHARE } from '../limits.js';
 import {
   describeNeed,
   disksOfClass,
@@ -16,6 +17,9 @@ import {
   type Grouping,
 } from './class-disks.js';
 import { newBlobsOn } from './survival.js';
+
+/** Names the room that a rebuild leaves, in a message. */
+export const HEADROOM_TEXT = `${REBUILD_HEADROOM_SHARE * 100} % of each disk`;
 
 /** Why the shards of one class cannot be rebuilt. */
 export interface Obstacle {
@@ -37,7 +41,7 @@ export interface RebuildScene {
 export interface DiskUse {
   /** The size of the shards on each disk, by the name of their class. */
   readonly shardBytes: ReadonlyMap<string, ReadonlyMap<DiskNumber, number>>;
-  /** The free bytes of each online disk, without its reserve. */
+  /** The free bytes of each online disk, without its reserve and the headroom. */
   readonly roomBytes: ReadonlyMap<DiskNumber, number>;
   /**
    * The space on the disks that the repacker frees in each class as the rebuild uses up the room, by the name of the
@@ -58,17 +62,38 @@ export function rebuildObstacles(scene: RebuildScene, disk: DiskNumber, use?: Di
     if (remainder.spare < m) return [{ name, lacks: 'disks', text: shortageText(grouping, remainder) }];
     const bytes = use === undefined ? 0 : lackingBytes(scene, remainder, use);
     if (bytes <= 0) return [];
-    const text = `the other disks lack about ${formatBytes(bytes)} of room for ${describeNeed(grouping, remainder.need)}`;
+    const lack = `about ${formatBytes(bytes)} of room for ${describeNeed(grouping, remainder.need)}`;
+    const text = `the other disks lack ${lack}, if ${HEADROOM_TEXT} is to stay free`;
     return [{ name, lacks: 'room', text }];
   });
 }
 
 /**
- * Scales a partition's shards up to all that its stores hold, because the other partitions would rebuild into the same
- * room.
- * @param usedBytes the used space of each store
+ * Whether the writable disks can hold one more shard of a blob.
+ * @param name the name of the blob's class
+ * @param holders the writable disks that have its other shards
  */
-export function withOtherPartitions(use: DiskUse, usedBytes: ReadonlyMap<DiskNumber, number>): DiskUse {
+export function takesAnotherShard(
+  { grouping, members, isWritable }: RebuildScene,
+  dead: DiskNumber,
+  name: string,
+  holders: readonly DiskNumber[],
+): boolean {
+  const isLeft = ({ state, number }: Member): boolean =>
+    state === 'active' && (holders.includes(number) || isWritable(number));
+  const remainders = remaindersWithout(grouping, members, dead, isLeft).filter(({ need }) => need.name === name);
+  return remainders.every(({ need, left, spare }) => {
+    const held = left.filter(({ number }) => holders.includes(number)).length;
+    return held < left.length && (spare >= need.m || held < need.k + spare);
+  });
+}
+
+/**
+ * Scales a pool's shards up to all that its stores or file systems hold, because the other partitions or pools there
+ * would rebuild into the same room.
+ * @param usedBytes the used space of each disk that is shared
+ */
+export function withOtherPools(use: DiskUse, usedBytes: ReadonlyMap<DiskNumber, number>): DiskUse {
   const classes = [...use.shardBytes.values()];
   const shardBytes = new Map<string, Map<DiskNumber, number>>();
   for (const [name, byDisk] of use.shardBytes) {

@@ -4,7 +4,8 @@
  */
 import { useRef, useState } from 'preact/hooks';
 import type { ControlRequest } from '../../admin/operations.js';
-import { control } from '../api/client.js';
+import { SUBCODES } from '../../base/subcodes.js';
+import { ApiError, control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Copyable } from '../ui/copy.js';
 import { FormDialog } from '../ui/dialog.js';
@@ -221,8 +222,38 @@ function AttachDialog({ request, add, onClose, isEncrypted }: KeyProps & { reado
   );
 }
 
+/** A backup that is not added yet, because its destination holds files that the pool has not restored. */
+interface Offer {
+  readonly request: Request;
+  readonly message: string;
+}
+
+function OfferDialog({ offer, onAdded, onClose }: AddProps & { readonly offer: Offer }) {
+  const { form, field } = useForm({ restores: true });
+  const submit = async () => {
+    const { name, warnings } = await control(offer.request);
+    onAdded(name, warnings, form.restores);
+  };
+  return (
+    <FormDialog
+      wide
+      title="Restore first?"
+      submitLabel={form.restores ? 'Add, and choose a point' : 'Add without restoring'}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <Notice tone="warning">Nothing is changed yet, because {offer.message}.</Notice>
+      <p>
+        A run copies only what this pool has. While the pool is empty, the schedule writes nothing to the destination.
+      </p>
+      <Checkbox label="This pool replaces that one, so restore its files" {...field('restores')} />
+    </FormDialog>
+  );
+}
+
 interface AddProps {
-  readonly onAdded: (name: string, warnings: readonly string[] | undefined) => void;
+  /** @param restores the operator wants to choose a point next */
+  readonly onAdded: (name: string, warnings: readonly string[] | undefined, restores?: boolean) => void;
   readonly onClose: () => void;
 }
 
@@ -238,9 +269,16 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
   const [key] = useState(newKey);
   /** The first dialog closes for the second, which leads back to it unless it has added the backup. */
   const continues = useRef(false);
+  const [offer, setOffer] = useState<Offer | undefined>(undefined);
   const add = async (request: Request) => {
-    const { name, warnings } = await control(request);
-    onAdded(name, warnings);
+    try {
+      const { name, warnings } = await control({ ...request, refuseUnrestored: true });
+      onAdded(name, warnings);
+    } catch (thrown) {
+      if (!(thrown instanceof ApiError) || thrown.subcode !== SUBCODES.notRestored) throw thrown;
+      continues.current = true;
+      setOffer({ request, message: thrown.message });
+    }
   };
   const submit = async () => {
     const request = requestOf(form);
@@ -257,6 +295,11 @@ export function AddDialog({ onAdded, onClose }: AddProps) {
     continues.current = false;
     setNext(undefined);
   };
+  const leaveOffer = () => {
+    setOffer(undefined);
+    back();
+  };
+  if (offer !== undefined) return <OfferDialog offer={offer} onAdded={onAdded} onClose={leaveOffer} />;
   if (next?.found === 'nothing') return <NewKeyDialog secret={key} request={next.request} add={add} onClose={back} />;
   if (next !== undefined) {
     return <AttachDialog request={next.request} isEncrypted={next.found === 'encrypted'} add={add} onClose={back} />;

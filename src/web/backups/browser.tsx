@@ -1,6 +1,6 @@
 /** Shows one folder of a point in time, and restores or downloads the entries that the operator selects. */
 import { useState } from 'preact/hooks';
-import type { FileReport } from '../../copies/backup/browse/file-report.js';
+import type { FileReport } from '../../copies/backup/restore/browse/file-report.js';
 import { api, ApiError, contentUrl, control } from '../api/client.js';
 import { entriesOf, EntryName, factColumns } from '../files/entry-table.js';
 import { Breadcrumbs, MoreEntries } from '../files/folder.js';

@@ -1,6 +1,7 @@
 /** The Backups page. `#/backups?add` opens the form of a new backup, and `#/backups/NAME` shows the points of one. */
+import { changeSentences } from '../../copies/backup/common/damage-text.js';
 import { useEffect, useState } from 'preact/hooks';
-import type { BackupReport } from '../../copies/backup/backup-report.js';
+import type { BackupReport } from '../../copies/backup/common/backup-report.js';
 import { control } from '../api/client.js';
 import { BACKUP_COLUMNS } from '../overview/copies.js';
 import { Button } from '../ui/button.js';
@@ -9,7 +10,7 @@ import { useStore } from '../ui/load.js';
 import { Menu } from '../ui/menu.js';
 import { Card, Page, type PageProps } from '../ui/page.js';
 import { usePoolStatus } from '../ui/pool-status.js';
-import { href, useRouteFlag } from '../ui/router.js';
+import { href, navigate, useRouteFlag } from '../ui/router.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table } from '../ui/table.js';
 import { attempt, toast } from '../ui/toast.js';
@@ -37,10 +38,12 @@ async function remove({ name, target }: BackupReport): Promise<void> {
   });
 }
 
-async function confirmChange({ name }: BackupReport): Promise<void> {
-  const message =
-    'Most files have vanished or changed. If you confirm that, the points and snapshots that still have them expire ' +
+async function confirmChange({ name, mass_change: change }: BackupReport): Promise<void> {
+  const ofPoints = 'Something else has removed points of this backup. First find out what deletes at its destination.';
+  const ofFiles =
+    `${changeSentences(name, change).join(' ')} If you confirm that, the points and snapshots that still have them expire ` +
     'as usual. First restore what you miss, and run the backup.';
+  const message = change === undefined ? ofPoints : ofFiles;
   if (!(await confirm({ title: `Confirm the change in "${name}"?`, message, confirmLabel: 'Confirm' }))) return;
   await attempt(() => control({ verb: 'backup-confirm', name }), 'The change is confirmed.');
 }
@@ -53,10 +56,11 @@ function BackupList() {
   );
   const running = useStore(transfers).filter(({ result }) => result === undefined).length;
   useEffect(status.reload, [running]);
-  const added = (name: string, warnings?: readonly string[]) => {
+  const added = (name: string, warnings?: readonly string[], restores = false) => {
+    status.reload();
+    if (restores) return navigate(href(['backups', name]), { replace: true });
     closeForm();
     setSheet({ name, warnings });
-    status.reload();
   };
   const actions = (backup: BackupReport) => {
     const { name } = backup;
@@ -84,7 +88,7 @@ function BackupList() {
                   isOfCluster,
                 ),
             },
-            backup.mass_change !== undefined && {
+            (backup.mass_change ?? backup.vanished_points) !== undefined && {
               label: 'Confirm the change',
               icon: 'check',
               onSelect: () => void confirmChange(backup).then(status.reload),

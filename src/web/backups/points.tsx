@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { copiedText } from '../../admin/monitoring/api/copies-text.js';
 import { allItems } from '../../admin/paging.js';
-import type { PointReport } from '../../copies/backup/results.js';
+import type { PointReport } from '../../copies/backup/common/results.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { formatBytes, formatCount, formatTime } from '../ui/format.js';
@@ -23,11 +23,13 @@ function columnsFor(ownPool: string | undefined): Column<PointReport>[] {
   return [
     {
       header: 'State of',
-      cell: ({ at, damaged, pool, unconfirmed_since: since }) => (
+      cell: ({ at, damaged, doubt, pool, unconfirmed_since: since }) => (
         <div class="row">
           <strong class="nowrap">{formatTime(at)}</strong>
           {damaged === true && <Badge tone="danger">Damaged</Badge>}
           {since !== undefined && <Badge tone="warning">Most files changed</Badge>}
+          {doubt === 'empty' && <Badge tone="warning">Empty</Badge>}
+          {doubt === 'smaller' && <Badge tone="warning">Far smaller</Badge>}
           {typeof pool === 'string' && pool !== ownPool && <Badge tone="info">From another pool</Badge>}
         </div>
       ),

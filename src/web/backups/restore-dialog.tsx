@@ -1,12 +1,19 @@
 /** Asks where a point in time, or a part of it, is to be restored, and starts that. */
 import { useState } from 'preact/hooks';
-import type { PointReport } from '../../copies/backup/results.js';
+import type { PointReport } from '../../copies/backup/common/results.js';
 import { shownName } from '../files/names.js';
 import { FormDialog } from '../ui/dialog.js';
 import { TextField } from '../ui/field.js';
 import { formatTime } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { start } from './transfers.js';
+
+const DOUBTS: Readonly<Record<NonNullable<PointReport['doubt']>, string>> = {
+  empty: 'This point is empty. Another point may have the files.',
+  damaged: 'This point is damaged, so some of its files may not come back.',
+  unconfirmed: 'Most files had vanished or changed before this point. An earlier point may have them.',
+  smaller: 'This point is far smaller than an earlier one, which may have the files that you miss.',
+};
 
 export function RestoreDialog({
   name,
@@ -41,9 +48,7 @@ export function RestoreDialog({
       onSubmit={restore}
       onClose={onClose}
     >
-      {point.damaged === true && (
-        <Notice tone="warning">This point is damaged, so some of its files may not come back.</Notice>
-      )}
+      {point.doubt !== undefined && <Notice tone="warning">{DOUBTS[point.doubt]}</Notice>}
       {paths !== undefined && <p class="break">{paths.map(shownName).join(', ')}</p>}
       {paths === undefined && (
         <TextField
@@ -57,7 +62,7 @@ export function RestoreDialog({
       )}
       <TextField
         label="Restore into"
-        hint="A new or empty folder of the pool. Nothing is replaced."
+        hint="A new or empty folder of the pool, or a slash if the pool is empty. Nothing is replaced."
         required
         mono
         value={into}

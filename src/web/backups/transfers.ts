@@ -4,8 +4,8 @@
  */
 import type { Outcome } from '../../admin/backups/transfer-task.js';
 import type { ControlRequest } from '../../admin/operations.js';
-import type { TransferProgress } from '../../copies/backup/backup-report.js';
-import type { CheckResult, Incomplete, ReceiveResult, RunResult } from '../../copies/backup/results.js';
+import type { TransferProgress } from '../../copies/backup/common/backup-report.js';
+import type { CheckResult, Incomplete, ReceiveResult, RunResult } from '../../copies/backup/common/results.js';
 import { type Control, withConnection } from '../api/client.js';
 import { inAllPartitions } from '../api/partitions.js';
 import { errorText, formatBytes, formatTime, plural } from '../ui/format.js';

@@ -10,7 +10,7 @@ import { Select, TextField } from '../ui/field.js';
 import { plural, sentence } from '../ui/format.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { toast } from '../ui/toast.js';
-import type { DialogProps } from './file-dialog.js';
+import type { DialogProps } from './preview.js';
 import { escapeName, shownName } from './names.js';
 import { pathOf } from './source.js';
 import { taskPages } from '../../admin/paging.js';
@@ -116,7 +116,7 @@ function useRestore(snapshot: string, subject: string) {
   return { restore, closing, progress: files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p> };
 }
 
-export function RestoreDialog({ item, onClose }: DialogProps) {
+export function RestoreDialog({ item, onClose }: Pick<DialogProps, 'item' | 'onClose'>) {
   const { snapshot = '', path: folder } = item.view;
   const name = shownName(item.entry.name);
   const [target, setTarget] = useState<'place' | 'copy'>('place');

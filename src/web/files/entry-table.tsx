@@ -94,7 +94,7 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
   const areBuckets = !source.isWholePool && view.path.length === 0;
   const nameCell = (item: Item) => {
     const { entry } = item;
-    const [tab] = tabsOf(item);
+    const [tab] = tabsOf(source, item);
     const name = <bdi class="file-name">{shownName(entry.name)}</bdi>;
     return (
       <EntryName entry={entry} icon={areBuckets ? 'bucket' : undefined}>
@@ -119,8 +119,9 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
     const isPast = view.snapshot !== undefined;
     const canMove = source.rename !== undefined && !isPast && item.entry.deleted !== true;
     const items = [
-      tabsOf(item).includes('details') && choice('details', 'Details', 'info'),
-      tabsOf(item).includes('versions') && choice('versions', 'Versions', 'history'),
+      tabsOf(source, item).includes('details') && choice('details', 'Details', 'info'),
+      tabsOf(source, item).includes('versions') && choice('versions', 'Versions', 'history'),
+      tabsOf(source, item).includes('history') && choice('history', 'History', 'clock'),
       canShare(item) && choice('share', 'Share a link', 'link'),
       item.entry.type === 'directory' && zipChoice(source, { ...view, path: pathOf(item) }),
       canMove && choice('rename', 'Rename', 'edit'),

@@ -4,36 +4,35 @@ import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';
 import { Tabs } from '../ui/page.js';
 import { Details } from './details.js';
+import { History } from './history.js';
 import { shownName } from './names.js';
-import { Preview, type ItemProps } from './preview.js';
-import type { Item } from './source.js';
+import { Preview, type DialogProps } from './preview.js';
+import { type FileSource, type Item, pathOf } from './source.js';
 import { Versions } from './versions.js';
 
-const LABELS = { preview: 'Preview', details: 'Details', versions: 'Versions' } as const;
+const LABELS = { preview: 'Preview', details: 'Details', versions: 'Versions', history: 'History' } as const;
 
 export type Tab = keyof typeof LABELS;
 export type Action = Tab | 'share' | 'restore' | 'delete' | 'rename' | 'move';
-
-export interface DialogProps extends ItemProps {
-  readonly onClose: () => void;
-  /** Is called when the folder's contents may have changed. */
-  readonly onChanged: () => void;
-}
 
 export const canDownload = ({ entry }: Item): boolean =>
   entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
 export const canShare = (item: Item): boolean => canDownload(item) && item.view.snapshot === undefined;
 
-export function tabsOf({ entry, folder }: Item): readonly Tab[] {
+/** Only the operator sees the history in the snapshots. */
+export function tabsOf({ isWholePool }: FileSource, { entry, folder }: Item): readonly Tab[] {
   if (entry.type !== 'file') return entry.type === 'directory' ? [] : ['details'];
   if (entry.deleted === true) return ['versions'];
-  return folder.bucket?.versioned === true ? ['preview', 'details', 'versions'] : ['preview', 'details'];
+  const tabs: Tab[] = ['preview', 'details'];
+  if (folder.bucket?.versioned === true) tabs.push('versions');
+  if (isWholePool) tabs.push('history');
+  return tabs;
 }
 
 export function FileDialog(props: DialogProps & { readonly first: Tab; readonly onAction: (action: Action) => void }) {
   const { source, item, onClose, onChanged, onAction } = props;
   const [tab, setTab] = useState(props.first);
-  const tabs = tabsOf(item).map((id) => ({ id, label: LABELS[id] }));
+  const tabs = tabsOf(source, item).map((id) => ({ id, label: LABELS[id] }));
   const footer = (
     <>
       {item.view.snapshot !== undefined && (
@@ -68,6 +67,7 @@ export function FileDialog(props: DialogProps & { readonly first: Tab; readonly 
       {tab === 'preview' && <Preview source={source} item={item} />}
       {tab === 'details' && <Details source={source} item={item} />}
       {tab === 'versions' && <Versions source={source} item={item} onRestored={restored} />}
+      {tab === 'history' && <History path={pathOf(item)} onChanged={onChanged} />}
     </Dialog>
   );
 }

@@ -7,7 +7,7 @@ import { errorText } from '../ui/format.js';
 import { Loaded } from '../ui/states.js';
 import { toast } from '../ui/toast.js';
 import { checkName } from './change-dialogs.js';
-import type { DialogProps } from './file-dialog.js';
+import type { DialogProps } from './preview.js';
 import { shownName, type Path } from './names.js';
 import { usePages } from './pages.js';
 import { hasCode, pathOf } from './source.js';

@@ -21,6 +21,11 @@ export function escapeName(name: string): string {
 
 export const escapePath = (path: Path): string => path.map(escapeName).join('/');
 
+/** Returns the fields of a request for a path from a listing, which must get no other spelling. */
+export function exactPath(path: Path): { readonly path: string[]; readonly escaped: true } {
+  return { path: path.map(escapeName), escaped: true };
+}
+
 /** Matches one escaped character of UTF-8, or else one escaped byte. */
 const ESCAPED = /%[cd][\da-f]%[89ab][\da-f]|%e[\da-f](?:%[89ab][\da-f]){2}|%f[0-4](?:%[89ab][\da-f]){3}|%[\da-f]{2}/gi;
 

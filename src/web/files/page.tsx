@@ -20,10 +20,12 @@ import { checkName, NameDialog, SNAPSHOT_DIALOG } from './change-dialogs.js';
 import { useDrop, type Chosen } from './drop.js';
 import { zipChoice } from './entry-table.js';
 import './files.css';
+import { gapsText } from './gaps.js';
 import { Folder } from './folder.js';
 import { folderLink, pathOfLink, shownName } from './names.js';
 import { poolSource } from './pool-source.js';
 import { s3Source } from './s3-source.js';
+import { Search } from './search.js';
 import type { View } from './source.js';
 import { UploadList } from './upload-list.js';
 import { enqueue } from './upload-queue.js';
@@ -65,6 +67,12 @@ function UploadButton({ onChosen }: { readonly onChosen: (files: Chosen[]) => vo
 const DIALOGS = {
   folder: { title: 'New folder', label: 'Name', submitLabel: 'Create' },
   path: { title: 'Go to a path', label: 'Path', submitLabel: 'Go', hint: 'Begin at the top, as in photos/summer.' },
+  search: {
+    title: 'Search below this folder',
+    label: 'Part of the name',
+    submitLabel: 'Search',
+    hint: 'The search includes the deleted files that a snapshot has. * stands for any text.',
+  },
   snapshot: SNAPSHOT_DIALOG,
 } as const;
 
@@ -77,18 +85,21 @@ export function FilesPage({ session, route }: PageProps) {
     snapshot,
     deleted: snapshot === undefined && route.query.has('deleted'),
   };
+  const searched = (isOperator && route.query.get('find')) || undefined;
   const [dialog, setDialog] = useState<keyof typeof DIALOGS | undefined>(undefined);
   const [round, setRound] = useState(0);
   const { data: status } = usePoolStatus();
   const snapshotCount = status?.snapshots?.count;
   const snapshots = useLoad(() => (isOperator ? listSnapshots(false) : Promise.resolve([])), [round, snapshotCount]);
-  const canAdd = snapshot === undefined && (isOperator || view.path.length > 0);
+  const lacking = gapsText(snapshots.data?.find(({ name }) => name === snapshot));
+  const canAdd = snapshot === undefined && searched === undefined && (isOperator || view.path.length > 0);
   const upload = (files: Chosen[] | Promise<Chosen[]>) =>
     void attempt(async () => enqueue(source, view.path, await files));
   const isDragging = useDrop(canAdd ? upload : undefined);
   const top = isOperator ? partitionName(session.pool, session.cluster ? chosenPartition : 0) : 'Buckets';
   const submit = async (text: string) => {
     if (dialog === 'path') return navigate(folderLink(text.split('/').filter(Boolean), { snapshot }));
+    if (dialog === 'search') return navigate(folderLink(view.path, { find: text }));
     if (dialog === 'folder') {
       await source.makeFolder([...view.path, checkName(text)]);
     } else {
@@ -100,6 +111,11 @@ export function FilesPage({ session, route }: PageProps) {
   };
   const actions = (
     <>
+      {isOperator && (
+        <Button icon="search" onClick={() => setDialog('search')}>
+          Search
+        </Button>
+      )}
       {canAdd && (
         <Button icon="folder-plus" onClick={() => setDialog('folder')}>
           New folder
@@ -124,17 +140,21 @@ export function FilesPage({ session, route }: PageProps) {
           <a href={folderLink(view.path)}>Back to the current files</a>
         </Notice>
       )}
+      {lacking !== '' && <Notice tone="warning">{lacking}</Notice>}
       {snapshots.error !== undefined && <Notice tone="warning">The list of snapshots could not be loaded.</Notice>}
       <UploadList />
-      <Folder
-        key={folderLink(view.path)}
-        source={source}
-        view={view}
-        top={top}
-        round={round}
-        snapshotSelector={<SnapshotSelector view={view} snapshots={snapshots.data ?? []} />}
-        onGoTo={() => setDialog('path')}
-      />
+      {searched !== undefined && <Search top={view.path} text={searched} />}
+      {searched === undefined && (
+        <Folder
+          key={folderLink(view.path)}
+          source={source}
+          view={view}
+          top={top}
+          round={round}
+          snapshotSelector={<SnapshotSelector view={view} snapshots={snapshots.data ?? []} />}
+          onGoTo={() => setDialog('path')}
+        />
+      )}
       {dialog !== undefined && (
         <NameDialog {...DIALOGS[dialog]} onSubmit={submit} onClose={() => setDialog(undefined)} />
       )}

@@ -7,7 +7,7 @@ import { Dialog, FormDialog } from '../ui/dialog.js';
 import { Select, TextField } from '../ui/field.js';
 import { formatTime, sentence } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
-import type { DialogProps } from './file-dialog.js';
+import type { DialogProps } from './preview.js';
 import { shownName } from './names.js';
 
 /** In seconds. S3 allows a week at most. */

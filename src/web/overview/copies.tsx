@@ -1,8 +1,8 @@
 /** The pool's backups, and the mirrors that it receives. A pool that has neither shows nothing. */
 import { copiedText, progressText, runsText, transferText } from '../../admin/monitoring/api/copies-text.js';
 import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
-import type { BackupReport, MirrorReport } from '../../copies/backup/backup-report.js';
-import { damageText, isAtRisk } from '../../copies/backup/damage-text.js';
+import type { BackupReport, MirrorReport } from '../../copies/backup/common/backup-report.js';
+import { damageText, isAtRisk } from '../../copies/backup/common/damage-text.js';
 import { formatAgo, formatBytes, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';
@@ -22,6 +22,7 @@ function Ago({ seconds }: { readonly seconds: number | null }) {
 function lookOf(backup: BackupReport): [Tone, string] {
   const { overdue, last_failure: failure, last_good: good, running, damage } = backup;
   if (damage) return [damage.newest ? 'danger' : 'warning', 'Damaged'];
+  if (backup.vanished_points) return ['danger', 'Points lost'];
   if (isAtRisk(backup)) return ['danger', 'At risk'];
   if (backup.mass_change) return ['warning', 'Most files changed'];
   if (overdue) return ['danger', 'Overdue'];
@@ -69,7 +70,19 @@ export const BACKUP_COLUMNS: readonly Column<BackupReport>[] = [
     header: 'Runs',
     cell: (backup) => runsText(backup).replace(/^./, (first) => first.toUpperCase()),
   },
-  { header: 'Last good copy', cell: ({ last_good: good }) => <Ago seconds={good?.at ?? null} /> },
+  {
+    header: 'Last good copy',
+    cell: ({ last_good: good, unchanged_at: unchangedAt }) => (
+      <>
+        <Ago seconds={good?.at ?? null} />
+        {unchangedAt !== undefined && (
+          <div class="muted small">
+            found unchanged <Ago seconds={unchangedAt} />
+          </div>
+        )}
+      </>
+    ),
+  },
   { header: 'Last complete reading', cell: ({ verified_at: at = null }) => <Ago seconds={at} /> },
   { header: 'State', cell: (backup) => <BackupState backup={backup} /> },
 ];

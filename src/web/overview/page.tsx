@@ -11,6 +11,7 @@ import { Copies } from './copies.js';
 import { Doctor, useDoctor } from './doctor.js';
 import { EventsPage, RecentEvents } from './events.js';
 import { Figures } from './figures.js';
+import { FullPool } from './full-pool.js';
 import { isActive, jobName, JobProgress } from './job-progress.js';
 import './overview.css';
 import { Partitions } from './partitions.js';
@@ -32,6 +33,7 @@ function Overview({ status }: { readonly status: StatusReport }) {
   return (
     <>
       <Verdict status={status} open={doctor.error === undefined ? doctor.data?.open : undefined} />
+      <FullPool status={status} />
       {status.quotas !== undefined && status.quotas.nearly_full > 0 && (
         <Notice tone="warning">
           <a href={href(['quotas'])}>

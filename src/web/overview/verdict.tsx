@@ -1,9 +1,10 @@
 /**
  * The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it.
  */
+import { backupFillingText } from '../../admin/monitoring/api/filling-text.js';
 import { smartFindings } from '../../admin/monitoring/api/smart-text.js';
 import type { HealthProblem, StatusReport } from '../../admin/monitoring/api/status-report.js';
-import { damageRemedy, isAtRisk } from '../../copies/backup/damage-text.js';
+import { damageRemedy, isAtRisk, vanishedText } from '../../copies/backup/common/damage-text.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
@@ -47,7 +48,7 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
   const onDisksPage = status.problems.some(({ code }) => DISK_PROBLEM.test(code));
   if (status.health === 'failing') {
     const unreadable = status.problems.some(
-      ({ code, health }) => health === 'failing' && (code === 'disks-missing' || code === 'blobs-lost'),
+      ({ code, health }) => health === 'failing' && ['disks-missing', 'blobs-lost', 'blobs-unreadable'].includes(code),
     );
     const remedy = has('disk-offline')
       ? 'Reconnect the offline disks now, and do not erase any of them.'
@@ -110,11 +111,11 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
       isWarning: true,
     };
   }
-  const harmed = status.backups?.find((backup) => !!backup.damage || isAtRisk(backup));
+  const harmed = status.backups?.find((backup) => !!backup.damage || !!backup.vanished_points || isAtRisk(backup));
   if (harmed !== undefined) {
     return {
       headline: `The pool is healthy, but backup "${harmed.name}" is ${!harmed.damage ? 'at risk' : 'damaged'}.`,
-      remedy: damageRemedy(harmed, status.pool),
+      remedy: vanishedText(harmed, status.pool) ?? damageRemedy(harmed, status.pool),
       onDisksPage: false,
       isWarning: true,
     };
@@ -126,6 +127,23 @@ function adviceOf(status: StatusReport, open: number | undefined): Advice {
     return {
       headline: `The pool is healthy, but backup "${lagging.name}" ${lagging.overdue ? 'is overdue' : 'has failed'}.`,
       remedy: `Remove the cause, and run "ostraka backup run ${status.pool} ${lagging.name}".`,
+      onDisksPage: false,
+      isWarning: true,
+    };
+  }
+  if (status.filling !== undefined) {
+    return {
+      headline: 'The pool is healthy, but it will soon be full.',
+      remedy: 'Make room in one of the ways below.',
+      onDisksPage: false,
+      isWarning: true,
+    };
+  }
+  const filling = status.backups?.find((backup) => backup.filling !== undefined);
+  if (filling?.filling !== undefined) {
+    return {
+      headline: `The pool is healthy, but the destination of backup "${filling.name}" will soon be full.`,
+      remedy: backupFillingText(status.pool, filling.name, filling.filling),
       onDisksPage: false,
       isWarning: true,
     };

@@ -33,7 +33,7 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
   return [
     {
       header: 'Snapshot',
-      cell: ({ name, scheduled, held_until: held, base_of: backup }) => (
+      cell: ({ name, scheduled, held_until: held, base_of: backup, excluded = [], purges = [] }) => (
         <div class="row">
           <a class="break" href={browseLink(name)}>
             {name}
@@ -41,6 +41,8 @@ function columnsWith(sized: readonly ListedSnapshot[] = []): Column<ListedSnapsh
           {scheduled && <Badge>Scheduled</Badge>}
           {backup !== undefined && <Badge>Base of backup {backup}</Badge>}
           {held !== null && <Badge tone="info">Held until {formatTime(held)}</Badge>}
+          {excluded.length > 0 && <Badge>Excludes {plural(excluded.length, 'folder')}</Badge>}
+          {purges.length > 0 && <Badge tone="warning">{plural(purges.length, 'path')} purged</Badge>}
         </div>
       ),
     },

@@ -1,4 +1,7 @@
 /** Shows and changes the snapshot schedule. `#/snapshots?schedule` opens the dialog. */
+import { useState } from 'preact/hooks';
+import { amountText, budgetSentence } from '../../admin/monitoring/api/budget-text.js';
+import type { Budget } from '../../pool/jobs/snapshot-budget.js';
 import type { Period, Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import { control } from '../api/client.js';
 import { controlAll } from '../api/partitions.js';
@@ -33,12 +36,26 @@ function summaryOf(schedule: Schedule): string | undefined {
   return kept.length === 0 ? undefined : `The pool keeps ${new Intl.ListFormat('en-GB').format(kept)} snapshots.`;
 }
 
-function ScheduleDialog({ schedule, onClose }: { readonly schedule: Schedule; readonly onClose: () => void }) {
+interface DialogProps {
+  readonly schedule: Schedule;
+  /** Undefined if it cannot be read. */
+  readonly budget: Budget | undefined;
+  readonly onClose: () => void;
+}
+
+function ScheduleDialog({ schedule, budget, onClose }: DialogProps) {
   const first = summaryOf(schedule) === undefined ? SUGGESTED : schedule;
   const { form, field } = useForm(eachPeriod((period) => String(first[period])));
   const counts = eachPeriod((period) => Number(form[period]));
+  const [shown] = useState({
+    max_history: amountText(budget?.max_history ?? 'none'),
+    min_free: amountText(budget?.min_free ?? 'none'),
+  });
+  const { form: amounts, field: amountField } = useForm(shown);
   const save = async () => {
-    await controlAll({ verb: 'snapshot-schedule', counts });
+    // Each partition of a cluster keeps its own budget unless the operator has changed a field.
+    const isEdited = amounts.max_history !== shown.max_history || amounts.min_free !== shown.min_free;
+    await controlAll({ verb: 'snapshot-schedule', counts, ...(isEdited && { budget: amounts }) });
     toast('The snapshot schedule is saved.');
   };
   return (
@@ -49,6 +66,18 @@ function ScheduleDialog({ schedule, onClose }: { readonly schedule: Schedule; re
           <TextField key={period} label={LABELS[period]} type="number" min={0} required {...field(period)} />
         ))}
       </div>
+      <TextField
+        label="Most space for history"
+        hint="A share of the pool such as 50%, a size such as 500G, or none. Above it, snapshots give way."
+        required
+        {...amountField('max_history')}
+      />
+      <TextField
+        label="Space to keep free"
+        hint="Below it, snapshots give way too. Held ones and the newest of each kind stay."
+        required
+        {...amountField('min_free')}
+      />
       {summaryOf(counts) !== undefined && PERIODS.some((period) => counts[period] < schedule[period]) && (
         <Notice tone="warning">
           The schedule deletes those of its snapshots that the lower numbers no longer keep.
@@ -69,11 +98,12 @@ export function ScheduleCard() {
   return (
     <Card title="Schedule" actions={change}>
       <Loaded load={load}>
-        {({ schedule, failure }) => (
+        {({ schedule, budget, failure }) => (
           <>
             <p>{summaryOf(schedule) ?? 'The pool takes no snapshots by itself.'}</p>
+            {summaryOf(schedule) !== undefined && budget !== undefined && <p>{budgetSentence(budget)}</p>}
             {failure !== null && <Notice tone="danger">{sentence(`The schedule has failed: ${failure}`)}</Notice>}
-            {isOpen && <ScheduleDialog schedule={schedule} onClose={close} />}
+            {isOpen && <ScheduleDialog schedule={schedule} budget={budget} onClose={close} />}
           </>
         )}
       </Loaded>

@@ -36,6 +36,7 @@ const PATHS = {
   history: 'M4 9a8.5 8.5 0 1 1-.3 5M3.5 4.5V9H8M12 8v4.5l3 1.5',
   refresh: 'M20 10a8 8 0 0 0-14.5-2.5M5 3.5V8h4.5M4 14a8 8 0 0 0 14.5 2.5M19 20.5V16h-4.5',
   activity: 'M3 12h4l3-7 4 14 3-7h4',
+  bars: 'M4 4v16M4 7h16M4 12h11M4 17h6',
   plus: 'M12 5v14M5 12h14',
   close: 'M6 6l12 12M18 6L6 18',
   trash: 'M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13M10 11v5M14 11v5',

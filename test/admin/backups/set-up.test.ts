@@ -11,7 +11,7 @@ import {
   isValidDestination,
   normaliseDestination,
   destinationsOverlap,
-} from '../../../src/copies/backup/open-destination.js';
+} from '../../../src/copies/backup/destinations/open-destination.js';
 import { run } from '../../support/run.js';
 
 t.test('the address of a directory', async (t) => {

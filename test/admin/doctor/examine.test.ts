@@ -98,6 +98,16 @@ t.test('disks', async (t) => {
   t.equal(open({}, { scrubIntervalSeconds: 0 }), 'scrub');
 });
 
+t.test('the kernel and the mount point', async (t) => {
+  const mounted = { mountpoint: '/srv/nas' };
+  const boot = { startsPool: true, startsScrubTimer: true };
+  t.equal(open(mounted, { boot, isKernelTested: true, isMountpointLocked: true, strayFolders: [] }), '');
+  t.equal(open(mounted, { isKernelTested: false }), 'kernel');
+  t.equal(open(mounted, { boot, isMountpointLocked: false }), 'mountpoint');
+  t.equal(open(mounted, { isMountpointLocked: false }), '', 'only a mount at boot needs a lock');
+  t.equal(open(mounted, { strayFolders: ['/srv/nas.stray-abc123'] }), 'stray-files');
+});
+
 t.test('snapshots', async (t) => {
   t.equal(open({ snapshots: { schedule: null } }), 'snapshots history');
   t.equal(open({}, { scheduled: [] }), 'snapshots history');
@@ -106,6 +116,17 @@ t.test('snapshots', async (t) => {
   t.equal(open({ snapshots: { schedule: { ...schedule, daily: 7 } } }), 'history');
   t.equal(open({ snapshots: { schedule: { ...schedule, daily: 0, yearly: 1 } } }), 'history');
   t.equal(open({ snapshots: { schedule: { ...schedule, hourly: 0, daily: 0, monthly: 12 } } }), 'snapshots');
+});
+
+t.test('skipped snapshots and the budget', async (t) => {
+  const scheduled = [NOW - 20 * DAY];
+  t.equal(open({}, { scheduled, skippedAt: NOW - 60 }), '', 'an idle pool needs no snapshot');
+  t.equal(open({}, { scheduled, skippedAt: NOW - DAY }), 'snapshots');
+  const proposal = findings({ snapshots: { schedule, budget: null } }).find(({ id }) => id === 'snapshot-budget');
+  t.match(proposal, { state: 'open', command: 'ostraka snapshot schedule nas --max-history 50% --min-free 15%' });
+  const budget = { max_history: '50%', min_free: '15%', history_bytes: 1, guarded: [] };
+  const inState = (state: string): object => ({ free_bytes: 1, snapshots: { schedule, budget: { ...budget, state } } });
+  t.same([open(inState('near')), open(inState('exceeded'))], ['', 'snapshot-budget']);
 });
 
 t.test('backups', async (t) => {

@@ -36,10 +36,10 @@ t.test('the answers about what protects the pool are as the table declares them'
   const call = checking(t);
   const { id } = await call('alert-add', { type: 'webhook', target: (await startWebhook(t)).url });
   await call('alert-list', {});
+  await call('scrub-schedule', { days: 0 });
   await call('doctor', {});
   await call('doctor-dismiss', { id: 'scrub' });
   await call('alert-remove', { id });
-  await call('scrub-schedule', { days: 0 });
   await call('console-password', {});
   await t.rejects(call('alert-add', { type: 'command' as 'mail', target: '/bin/true' }), 'no request adds a program');
 });

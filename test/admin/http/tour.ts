@@ -239,6 +239,16 @@ async function files(call: Call): Promise<void> {
   await call('snapshot-diff', { from: 'first', to: 'gone' });
   await call('snapshot-holds', { name: 'first', path: [] });
   await call('snapshot-at', { time: inAnHour() });
+  await call('du', { path: ['photos'], limit: 1, escaped: false });
+  await call('snapshot-versions', { path: ['photos', 'a', 'b'], escaped: true });
+  await call('snapshot-find', { path: [], name: 'b', limit: 5, escaped: true });
+  await call('snapshot-exclude', { path: ['copy'], excluded: true, escaped: true });
+  await call('snapshot-exclusions', {});
+  await call('snapshot-create', { name: 'partial', complete: false });
+  await call('snapshot-diff', { from: 'partial' });
+  await call('snapshot-exclude', { path: ['copy'], excluded: false });
+  await call('snapshot-purge-summary', { path: ['copy'], skipHeld: true, skipBases: true, escaped: true });
+  await call('snapshot-purge', { path: ['copy', 'c'], skipHeld: true, skipBases: false, escaped: false });
   await call('snapshot-hold', { name: 'first', until: inAnHour() });
   await call('snapshot-schedule', { counts: { daily: 2 } });
   await call('snapshot-list', { sizes: true });

@@ -188,11 +188,12 @@ await t.test('a readable file in a lost pack is saved intact, and only its neigh
   await pool.namespace.packer.packAll();
   const [first = 0] = inos;
   await lose(first, [1, 2]);
-  t.same(await giveUp({ ino: first }), { bytes: 0 });
+  await t.rejects(giveUp({ ino: first }), { code: 'EALREADY' });
   t.ok((await readFile(pool, 'small0')).equals(pattern(20_000, 0)));
   await t.rejects(readFile(pool, 'small7'), { code: 'EIO' });
   await ask(pool, { verb: 'lost-give-up', files: (await listed()).map(({ ino, snapshot }) => ({ ino, snapshot })) });
   t.notOk((await problems()).includes('blobs-lost'));
+  t.ok((await readFile(pool, 'small0')).equals(pattern(20_000, 0)));
 });
 
 await t.test(
@@ -260,4 +261,17 @@ await t.test('nothing counts as lost while a disk is offline', async (t) => {
   pool = await rig.open();
   await t.rejects(giveUp({ ino }), { code: 'EBUSY', message: /disk 3 is offline/ });
   await t.rejects(putBack({ ino }, content), { code: 'EBUSY' });
+});
+
+await t.test('a restore replaces no good file with a version whose data is lost', async (t) => {
+  const { namespace } = pool;
+  const { snapshots, history } = namespace;
+  await lose(await writeFile(pool, 'image', content), [0, 1, 2]);
+  const snapshot = await snapshots.create('sunday');
+  await namespace.unlink(1, 'image');
+  await writeFile(pool, 'image', alteredAt(0));
+  t.match(await history.versions(['image']), [{ lacksData: true }, { lacksData: false }]);
+  await t.rejects(snapshots.restore(snapshot, ['image'], ['image']), { code: 'EIO', message: /present file stays/ });
+  t.ok((await readFile(pool, 'image')).equals(alteredAt(0)));
+  t.match(await snapshots.restore(snapshot, ['image'], ['beside']), { files: 1, failed: 1 });
 });

@@ -1,5 +1,5 @@
 /** Reports of backups and mirrors in each state, for the tests of what shows them. */
-import type { BackupReport, MirrorReport } from '../../../src/copies/backup/backup-report.js';
+import type { BackupReport, MirrorReport } from '../../../src/copies/backup/common/backup-report.js';
 
 /** @param now seconds since 1970 */
 export function sampleCopies(

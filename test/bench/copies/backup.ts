@@ -2,7 +2,7 @@
  * `npm run bench:backup` compares backups over ssh and to MinIO with `rsync -a` and restic: the first copy of many
  * small files and of one large file, a run after a small change of each, and a full restore from MinIO. It runs in a
  * network namespace of its own, so the counter of its loopback interface gives the traffic of every tool in the same
- * way.
+ * way. Its part `local` compares Ostraka with restic on a repository in a directory (`local-backup.ts`).
  */
 import { spawnSync } from 'node:child_process';
 import { randomBytes, randomFillSync } from 'node:crypto';
@@ -20,6 +20,7 @@ import { withTeardown } from '../subjects/teardown.js';
 import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { markdownTable } from '../reports/markdown.js';
 import { BUCKET, Peer } from '../s3/servers.js';
+import { type LocalSample, localTable, measureLocal } from './local-backup.js';
 
 const { values: options } = parseArgs({
   options: {
@@ -27,7 +28,11 @@ const { values: options } = parseArgs({
     /** Of each small file. */
     bytes: { type: 'string', default: '4096' },
     'large-mib': { type: 'string', default: '10240' },
-    only: { type: 'string', default: 'small,large' },
+    only: { type: 'string', default: 'small,large,local' },
+    /** These three concern only the part `local`. */
+    rounds: { type: 'string', default: '5' },
+    'random-mib': { type: 'string', default: '128' },
+    'small-files': { type: 'string', default: '/usr/include' },
     tools: { type: 'string', default: 'ostraka-ssh,rsync,ostraka-s3,restic' },
     json: { type: 'string', default: join(packageRoot, 'bench-results', 'backup.json') },
     /** The benchmark passes this to itself. */
@@ -35,7 +40,7 @@ const { values: options } = parseArgs({
   },
 });
 
-function countOf(option: 'files' | 'bytes' | 'large-mib'): number {
+function countOf(option: 'files' | 'bytes' | 'large-mib' | 'rounds' | 'random-mib'): number {
   if (!/^[1-9]\d*$/.test(options[option])) throw new Error(`--${option} needs a positive whole number`);
   return Number(options[option]);
 }
@@ -43,6 +48,8 @@ function countOf(option: 'files' | 'bytes' | 'large-mib'): number {
 const files = countOf('files');
 const fileBytes = countOf('bytes');
 const largeMiB = countOf('large-mib');
+const rounds = countOf('rounds');
+const randomFileMiB = countOf('random-mib');
 const FILES_PER_DIRECTORY = 1000;
 const CHANGED_FILES = Math.min(100, files);
 const LIMIT_MS = 6 * 3600_000;
@@ -306,35 +313,65 @@ function tableOf(step: string, samples: readonly BackupSample[]): string {
   );
 }
 
-async function main(t: Teardown): Promise<void> {
-  const trees = options.only.split(',');
-  const tools = options.tools.split(',');
-  for (const name of trees) chosen(TREES, name);
-  for (const name of tools) chosen(TOOLS, name);
+/** It is saved after each part, so that a failure in a later one does not lose it. */
+interface Results {
+  readonly samples: BackupSample[];
+  readonly local: LocalSample[];
+}
+
+async function save(results: Results): Promise<void> {
+  const report = { when: new Date().toISOString(), ...results };
+  await mkdir(dirname(options.json), { recursive: true });
+  await writeFile(options.json, `${JSON.stringify(report, undefined, 2)}\n`);
+}
+
+function removePeerVariables({ env }: TestPool): void {
+  for (const name of Object.keys(env)) {
+    if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
+  }
+}
+
+async function startSource(source: TestPool): Promise<void> {
+  await writeFile(source.keyFile, randomBytes(32).toString('hex'), { mode: 0o600 });
+  await mkdir(source.scratch(), { recursive: true });
+  await source.mount();
+}
+
+async function compareLocally(t: Teardown, results: Results): Promise<void> {
+  const source = await TestPool.create(t, { name: 'source' });
+  removePeerVariables(source);
+  await startSource(source);
+  const samples = await measureLocal(source, { rounds, randomFileMiB, smallFiles: options['small-files'], say });
+  results.local.push(...samples);
+  process.stdout.write(`${localTable(samples)}\n`);
+  await save(results);
+}
+
+async function compareOverNetwork(
+  t: Teardown,
+  trees: readonly string[],
+  tools: readonly string[],
+  results: Results,
+): Promise<void> {
   const lacking = lacksSshd || lacksS3Program('minio');
   if (lacking !== false) throw new Error(lacking);
-  await run('ip', ['link', 'set', 'lo', 'up']);
   const source = await TestPool.create(t, { name: 'source' });
   const receiver = await TestPool.create(t, { name: 'receiver', raw: true });
   const minio = await Peer.create(t);
   await minio.spawnMinio(minio.place.disks[0] ?? '');
   (await minio.client()).close();
   const { accessKeyId, secretAccessKey } = minio.credentials;
-  for (const { env } of [source, receiver]) {
-    for (const name of Object.keys(env)) {
-      if (/^(AWS|RESTIC)_/.test(name)) env[name] = undefined;
-    }
-    Object.assign(env, {
+  for (const pool of [source, receiver]) {
+    removePeerVariables(pool);
+    Object.assign(pool.env, {
       AWS_ACCESS_KEY_ID: accessKeyId,
       AWS_SECRET_ACCESS_KEY: secretAccessKey,
       AWS_EC2_METADATA_DISABLED: 'true',
     });
   }
   (await TestSshd.start(t, receiver.env)).admit(source.env);
-  await writeFile(source.keyFile, randomBytes(32).toString('hex'), { mode: 0o600 });
-  await mkdir(source.scratch(), { recursive: true });
-  await source.mount();
-  const samples: BackupSample[] = [];
+  await startSource(source);
+  const { samples } = results;
   for (const name of trees) {
     const tree = chosen(TREES, name);
     samples.push(...(await measureTree({ source, receiver, minio, tree: name }, tree, tools)));
@@ -346,14 +383,25 @@ async function main(t: Teardown): Promise<void> {
         )}\n`,
       );
     }
-    await mkdir(dirname(options.json), { recursive: true });
-    await writeFile(options.json, `${JSON.stringify({ when: new Date().toISOString(), samples }, undefined, 2)}\n`);
+    await save(results);
   }
+}
+
+async function main(): Promise<void> {
+  const parts = options.only.split(',');
+  const trees = parts.filter((name) => name !== 'local');
+  const tools = options.tools.split(',');
+  for (const name of parts) chosen<unknown>({ ...TREES, local: true }, name);
+  for (const name of tools) chosen(TOOLS, name);
+  await run('ip', ['link', 'set', 'lo', 'up']);
+  const results: Results = { samples: [], local: [] };
+  if (trees.length > 0) await withTeardown((t) => compareOverNetwork(t, trees, tools, results));
+  if (parts.includes('local')) await withTeardown((t) => compareLocally(t, results));
 }
 
 if (process.geteuid?.() !== 0) throw new Error('the benchmark mounts, and makes a network namespace: it needs root');
 if (options.isolated) {
-  await withTeardown(main);
+  await main();
 } else {
   process.exitCode =
     spawnSync('unshare', ['--net', process.execPath, ...process.argv.slice(1), '--isolated'], { stdio: 'inherit' })

@@ -6,7 +6,7 @@ import { BucketMap } from '../../../src/cluster/partitions/bucket-map.js';
 import { discardUnknown, finishRestore } from '../../../src/engine/durability/recover/restore.js';
 import { backupKey, encodeSetting } from '../../../src/metadata/index/schema/pool-rows.js';
 import { BucketCopies } from '../../../src/engine/partitioning/ranges/bucket-copies.js';
-import type { Backup } from '../../../src/copies/backup/definitions.js';
+import type { Backup } from '../../../src/copies/backup/common/definitions.js';
 import { until } from '../../frontend/s3/server-rig.js';
 import { openPool, pattern, ROOT, writeFile } from '../../engine/namespace/fixture.js';
 import {

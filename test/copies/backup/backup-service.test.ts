@@ -2,8 +2,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { formatKeep, parseKeep } from '../../../src/copies/backup/retention.js';
-import { sentBases } from '../../../src/copies/backup/sent-bases.js';
+import { formatKeep, parseKeep } from '../../../src/copies/backup/common/retention.js';
+import { sentBases } from '../../../src/copies/backup/common/sent-bases.js';
 import { send } from '../../../src/copies/backup/streams.js';
 import { Supervisor } from '../../../src/base/tasks/supervisor.js';
 import { SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
@@ -126,7 +126,12 @@ t.test('the snapshot schedule deletes neither the base of a backup nor that of a
     return nas.perform(undefined, (work) => send(nas.site, sending, new BytePipe(), work));
   };
   const passHours = async (): Promise<void> => {
-    for (let hour = 0; hour < 3; hour++) await world.pass(HOUR_MS).then(() => scheduler.change({}));
+    for (let hour = 0; hour < 3; hour++) {
+      // The schedule skips an hour without a change.
+      await namespace.mkdir(ROOT, `at ${world.clock.now().seconds}`, 0o755, root);
+      await world.pass(HOUR_MS);
+      await scheduler.change({});
+    }
   };
   await sendNewest();
   await nas.copy();

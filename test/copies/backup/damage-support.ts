@@ -2,8 +2,8 @@
 import { must } from '../../../src/base/assert.js';
 import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
 import type { Settings } from '../../../src/copies/backup/backup-service.js';
-import { restore, type RestoreOptions } from '../../../src/copies/backup/restore.js';
-import type { CheckResult, PointReport } from '../../../src/copies/backup/results.js';
+import { restore, type RestoreOptions } from '../../../src/copies/backup/restore/restore.js';
+import type { CheckResult, PointReport } from '../../../src/copies/backup/common/results.js';
 import { contentOf, ROOT, type Test, writeFile } from '../../engine/namespace/fixture.js';
 import { MemoryBucket } from './repository/memory-bucket.js';
 import { digestOf, noise, TestBackup } from './repository/support.js';

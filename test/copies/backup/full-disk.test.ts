@@ -2,10 +2,10 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { ROOT, root } from '../../engine/namespace/fixture.js';
 import { run } from '../../support/run.js';
-import { scratch } from './browse/support.js';
+import { scratch } from './restore/browse/support.js';
 import { check, writeNoise } from './damage-support.js';
 import { World } from './machines.js';
 

@@ -1,7 +1,7 @@
 /** Tests that no command and no rule removes the last copy of files, or what precedes a change of most of them. */
 import t from 'tap';
 import { KiB } from '../../../src/base/limits.js';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
 import { check, largestOf, pointsOf, restored, withStore, writeNoise } from './damage-support.js';
 import { type Machine, pair, STORE } from './machines.js';

@@ -5,15 +5,18 @@ import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { UNSEALED } from '../../../src/base/crypto/stored-secrets.js';
 import { uuid } from '../../../src/base/data/schemas.js';
 import { ignoreFailure, OperatingError } from '../../../src/base/errors.js';
-import type { BackupReport } from '../../../src/copies/backup/backup-report.js';
+import type { BackupReport } from '../../../src/copies/backup/common/backup-report.js';
 import { BackupService, type Settings } from '../../../src/copies/backup/backup-service.js';
-import type { DestinationAccess } from '../../../src/copies/backup/definitions.js';
-import type { Definer } from '../../../src/copies/backup/restored-definitions.js';
-import type { RunResult } from '../../../src/copies/backup/results.js';
+import type { DestinationAccess } from '../../../src/copies/backup/common/definitions.js';
+import type { Definer } from '../../../src/copies/backup/restore/restored-definitions.js';
+import type { RunResult } from '../../../src/copies/backup/common/results.js';
 import { ServedSession, type ServeOptions } from '../../../src/copies/backup/serve.js';
-import { SshDestination } from '../../../src/copies/backup/ssh-destination.js';
-import { repositoryOptions, RepositoryDestination } from '../../../src/copies/backup/repository-destination.js';
-import type { Destination, DestinationOptions } from '../../../src/copies/backup/destination.js';
+import { SshDestination } from '../../../src/copies/backup/destinations/ssh-destination.js';
+import {
+  repositoryOptions,
+  RepositoryDestination,
+} from '../../../src/copies/backup/destinations/repository-destination.js';
+import type { Destination, DestinationOptions } from '../../../src/copies/backup/destinations/destination.js';
 import { parseAccess } from '../../../src/copies/targets/access.js';
 import { TargetService } from '../../../src/copies/targets/target-service.js';
 import { BytePipe } from '../../../src/copies/backup/transfer/byte-pipe.js';

@@ -8,7 +8,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { type Random, seededRandom } from '../../../src/base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../../src/base/errors.js';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { contentOf, ROOT, root, type Test, writeFile } from '../../engine/namespace/fixture.js';
 import { inoAt } from '../../engine/history/mirrors/support.js';
 import { MemoryBucket } from './repository/memory-bucket.js';

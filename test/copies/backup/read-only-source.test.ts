@@ -1,7 +1,7 @@
 /** A pool that cannot take a snapshot is still copied out. */
 import t from 'tap';
 import { presentFiles } from '../../../src/engine/namespace/api/present-files.js';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { changesOf, SOURCE } from '../../engine/history/mirrors/support.js';
 import { check, unreadably, writeNoise } from './damage-support.js';
 import { HOUR_MS, pair, DAY_MS } from './machines.js';

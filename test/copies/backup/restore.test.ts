@@ -12,9 +12,9 @@ import { isLifecycleHeld } from '../../../src/engine/namespace/api/lifecycle.js'
 import type { Bucket } from '../../../src/engine/namespace/api/object-store.js';
 import { rulesOf } from '../../../src/engine/namespace/api/outbox.js';
 import { barriersAbove } from '../../../src/engine/history/mirrors/tree-settings.js';
-import { definitionsFor, stateAt } from '../../../src/copies/backup/carried-definitions.js';
-import { restore, type RestoreOptions } from '../../../src/copies/backup/restore.js';
-import type { ReceiveResult } from '../../../src/copies/backup/results.js';
+import { definitionsFor, stateAt } from '../../../src/copies/backup/common/carried-definitions.js';
+import { restore, type RestoreOptions } from '../../../src/copies/backup/restore/restore.js';
+import type { ReceiveResult } from '../../../src/copies/backup/common/results.js';
 import type { LifecycleStep } from '../../../src/pool/lifecycle/lifecycle-report.js';
 import { LifecycleService, type DryRun } from '../../../src/pool/lifecycle/lifecycle-service.js';
 import { checkRows } from '../../engine/namespace/check.js';

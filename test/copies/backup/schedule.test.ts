@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import { DAY_SECONDS } from '../../../src/base/limits.js';
 import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
-import { expiredPoints, parseKeep } from '../../../src/copies/backup/retention.js';
-import { isDue } from '../../../src/copies/backup/schedule.js';
+import { expiredPoints, parseKeep } from '../../../src/copies/backup/common/retention.js';
+import { isDue } from '../../../src/copies/backup/common/schedule.js';
 import { DAY_MS, pair, World } from './machines.js';
 
 t.test('a daily run keeps its local time, and happens once when the clocks change', async (t) => {
@@ -72,6 +72,7 @@ t.test('two disks take turns at one address', async (t) => {
   t.same(await statesAfter(5000), ['copied', 'away']);
   t.same(await statesAfter(5000), ['idle', 'away']);
   t.same(await statesAfter(6 * DAY_MS), ['copied', 'away']);
+  await nas.write('new');
   t.same(await statesAfter(2 * DAY_MS), ['copied', 'overdue']);
   await t.rejects(nas.copy(), { code: 'ENXIO', message: /the disk of backup "b" is not at/ });
   await rename(usb, join(folder, 'a'));

@@ -2,8 +2,8 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { Transfer } from '../../../src/metadata/index/schema/mirror-rows.js';
-import { Meter } from '../../../src/copies/backup/meter.js';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { Meter } from '../../../src/copies/backup/common/meter.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { pump } from '../../../src/copies/backup/transfer/pump.js';
 import { Channel } from '../../../src/copies/backup/ssh/channel.js';
 import { replySchema } from '../../../src/copies/backup/ssh/protocol.js';

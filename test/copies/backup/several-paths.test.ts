@@ -1,6 +1,6 @@
 /** Tests a backup of several directories when one of them is gone, and its restore beside other files. */
 import t from 'tap';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { ROOT, root, type Test } from '../../engine/namespace/fixture.js';
 import { check, pointsOf, restored, withStore, writeNoise } from './damage-support.js';
 import { HOUR_MS, STORE } from './machines.js';

@@ -5,8 +5,8 @@ import { KiB } from '../../../src/base/limits.js';
 import { StoreError } from '../../../src/data/disk/s3/failures.js';
 import { encodeEndangered } from '../../../src/metadata/index/schema/blob-rows.js';
 import { endangeredKey } from '../../../src/metadata/index/schema/tables.js';
-import { reconnecting } from '../../../src/copies/backup/open-destination.js';
-import { parseKeep } from '../../../src/copies/backup/retention.js';
+import { reconnecting } from '../../../src/copies/backup/destinations/open-destination.js';
+import { parseKeep } from '../../../src/copies/backup/common/retention.js';
 import { ROOT, root } from '../../engine/namespace/fixture.js';
 import { digestOf } from './repository/support.js';
 import { check, largestOf, restored, unreadably, withStore, writeNoise } from './damage-support.js';
@@ -255,7 +255,10 @@ t.test("a restore takes neither another pool's point nor an older one unasked", 
   const other = await world.start('other');
   await t.rejects(restored(world, { source: other.site.id }), { message: /only points of other pools/ });
   await other.define({}, STORE).then(() => other.copy());
-  await t.rejects(restored(world), { message: /several pools/, hint: /--source \w{8} \(2 files.* or --source/ });
+  await t.rejects(restored(world), {
+    message: /several pools/,
+    hint: /--source \w{8} \(2 files.* or --source \w{8} \(empty/,
+  });
   t.equal(await (await restored(world, { source: nas.site.id })).digest('/thesis'), digest);
   await nas.copy();
   for (const key of bucket.keys('log/').slice(-2)) bucket.rot(key);

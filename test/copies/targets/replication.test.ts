@@ -6,13 +6,16 @@ import type { AddressInfo } from 'node:net';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { systemClock } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';
-import { storeFailure } from '../../../src/data/disk/s3/failures.js';
+import { refusalOf } from '../../../src/data/disk/s3/failures.js';
 import { passStep, START } from '../../../src/frontend/s3/lifecycle/pass.js';
 import type { ObjectReader } from '../../../src/engine/namespace/api/object-store.js';
 import type { ReplicationRule } from '../../../src/engine/namespace/api/outbox.js';
+import { Destination } from '../../../src/copies/targets/destination.js';
 import { Replicator } from '../../../src/copies/targets/replicator.js';
 import { scanStep } from '../../../src/copies/targets/scan.js';
+import { FaultyProxy, s3Error } from '../../data/disk/s3/faulty-proxy.js';
 import { KEY, ServerRig, until } from '../../frontend/s3/server-rig.js';
 import { rowsByTable, writeFile } from '../../engine/namespace/fixture.js';
 import { contentOfReader, md5, owner } from '../../engine/objects/fixture.js';
@@ -170,6 +173,39 @@ t.test('versions from both front ends arrive in order, with metadata, parts, tag
     (await near.history()).length,
     'each version has one row',
   );
+});
+
+t.test('headers that are not ASCII arrive unchanged, with a small and a large body', async (t) => {
+  const near = await openSite(t);
+  const far = await openSite(t);
+  await near.aim(far);
+  await near.rule();
+  const bytes = Buffer.from('à  voilà').toString('latin1');
+  const metadata = new Map([
+    ['content-disposition', bytes],
+    ['meta.note', bytes],
+  ]);
+  await near.objects.put('small', 'a', { metadata });
+  await near.objects.put('large', 'a'.repeat(MiB), { metadata });
+  await near.drain();
+  for (const key of ['small', 'large']) {
+    const copy = await far.store.head(far.bucket(), key);
+    for (const [name, value] of metadata) t.equal(copy?.metadata.get(name), value, `${name} of ${key}`);
+  }
+});
+
+t.test('a target that lacks the call for versioning passes its test as one without versions', async (t) => {
+  const server = await ServerRig.open(t);
+  const proxy = await FaultyProxy.start(t, server.server.url);
+  const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
+  const destination = new Destination(`s3://photos?endpoint=${proxy.endpoint}`, undefined, credentials, systemClock);
+  t.teardown(() => destination.close());
+  proxy.next(
+    () => s3Error(501, 'NotImplemented'),
+    () => s3Error(403, 'AccessDenied'),
+  );
+  t.equal(await destination.isVersioned(), false);
+  await t.rejects(destination.isVersioned(), { code: 'EACCES' });
 });
 
 t.test('two pools that replicate to each other pass nothing back, and agree after both wrote a key', async (t) => {
@@ -337,7 +373,7 @@ t.test('a denied version fails only if the target accepts other requests', async
   for (const key of 'abc') await near.objects.put(key, key);
   let allowed = '';
   const answer = async (request: string): Promise<string> => {
-    if (request !== allowed) throw storeFailure({ name: 'AccessDenied', $metadata: { httpStatusCode: 403 } }, 'far');
+    if (request !== allowed) throw refusalOf(403, 'AccessDenied', '', 'far');
     return 'id';
   };
   const destination = {

@@ -1,6 +1,7 @@
 /** Tests the monitoring, initialisation and import of a pool's disks, with simulated disks and a manual clock. */
 import t from 'tap';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { withDirectory, type DiskOpener } from '../../../src/data/disk/identity/disk-opener.js';
@@ -255,6 +256,24 @@ void t.test(
     }
   },
 );
+
+void t.test('a read-only disk whose device is dead is not kept for reads', async (t) => {
+  const { machine, clock, set, changes } = await openPool(t);
+  const medium = machine.medium('/d1');
+  const disk = must(set.disk(1), 'the disk is online');
+  // The page cache hides the fault until it is dropped.
+  const open = disk.open.bind(disk);
+  disk.open = async (path, mode) => {
+    const file = await open(path, mode);
+    file.dropCache = async () => medium.failNext('read', 'EIO', Infinity);
+    return file;
+  };
+  medium.failNext('unlink', 'EROFS', Infinity);
+  set.reportFailure(1, new OperatingError('EROFS', 'read-only file system'));
+  await clock.advance(60_000);
+  t.same(changes, ['1 out EROFS', '1 in', '1 out EIO']);
+  t.equal(machine.isLocked(medium), false, 'its file system can be unmounted');
+});
 
 void t.test('a deleted directory is noticed by the ENOENT that it causes', async (t) => {
   const { machine, set, clock, changes } = await openPool(t);

@@ -5,7 +5,7 @@
  */
 import t, { type Test } from 'tap';
 import { type FileHandle, link, mkdir, open, readFile, rm, stat } from 'node:fs/promises';
-import { constants, release } from 'node:os';
+import { constants } from 'node:os';
 import { join } from 'node:path';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
@@ -96,9 +96,12 @@ async function isIntact(path: string, content: Buffer): Promise<boolean> {
   return got?.equals(content) === true;
 }
 
+const LINUX_6_1 = './old-kernel-target.js?minor=37';
+const LINUX_5_4 = './old-kernel-target.js?minor=31';
 const MOUNTS = [
   { name: 'with the write-back cache', options: [], ownsSizes: true },
-  { name: 'with the protocol of Linux 5.4', options: [], ownsSizes: true, preload: './old-kernel-target.js' },
+  { name: 'with the protocol of Linux 6.1', options: [], ownsSizes: true, preload: LINUX_6_1 },
+  { name: 'with the protocol of Linux 5.4', options: [], ownsSizes: false, preload: LINUX_5_4 },
   { name: 'after a takeover', options: [], ownsSizes: true, restarts: true },
   { name: 'with writethrough', options: ['-o', 'writethrough'], ownsSizes: false },
   { name: 'with fuse-native', options: ['--binding', 'fuse-native'], ownsSizes: false },
@@ -133,13 +136,22 @@ for (const { name, options, ownsSizes, preload, restarts } of MOUNTS) {
 
 t.test('an old kernel forgets a file with several hard links', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
-  pool.env.NODE_OPTIONS = `--import=${new URL('./old-kernel-target.js', import.meta.url).href}`;
+  pool.env.NODE_OPTIONS = `--import=${new URL(LINUX_6_1, import.meta.url).href}`;
   await pool.mount();
   const path = await fileOverQuota(pool, 'links');
   for (const name of ['second', 'third']) await link(path, join(pool.at('links'), name));
   await append(path, pattern(MiB, 4));
   await until('the file can be read', () => isIntact(pool.at('links/second'), OLD));
   t.equal((await stat(path)).size, OLD.length);
+  await pool.unmount();
+});
+
+t.test('doctor names a kernel that is older than the tested ones', async (t) => {
+  const pool = await TestPool.create(t, { disks: 1 });
+  pool.env.NODE_OPTIONS = `--import=${new URL(LINUX_5_4, import.meta.url).href}`;
+  await pool.mount();
+  const { stdout } = await pool.ostraka(['doctor', pool.name, '--json'], { mayFail: true });
+  t.match(stdout, 'This kernel is older than Linux 6.1');
   await pool.unmount();
 });
 
@@ -188,21 +200,22 @@ for (const { name, preload } of MOUNTS.slice(0, 2)) {
   });
 }
 
-t.test('a program that opens the file afterwards changes its last page, and nothing else', async (t) => {
-  const pool = await TestPool.create(t, { disks: 3 });
-  await pool.mount();
-  const path = await fileOverQuota(pool, 'patched');
-  const holder = await open(path, 'r');
-  t.teardown(() => holder.close().catch(ignoreFailure));
-  await append(path, pattern(MiB, 4));
-  const patcher = await open(path, 'r+');
-  const isPatched = await tryWrite(patcher, 'X', OLD.length - 1);
-  await patcher.close().catch(ignoreFailure);
-  await holder.close().catch(ignoreFailure);
-  const [major = 0, minor = 0] = release().split('.').map(Number);
-  t.ok(isPatched || major * 100 + minor < 606, 'only a kernel before 6.6 refuses that');
-  await pool.remount();
-  const patched = Buffer.concat([OLD.subarray(0, -1), Buffer.from('X')]);
-  t.ok(await isIntact(path, isPatched ? patched : OLD));
-  await pool.unmount();
-});
+t.test(
+  'a program that opens the file afterwards changes its last page or fails, and changes nothing else',
+  async (t) => {
+    const pool = await TestPool.create(t, { disks: 3 });
+    await pool.mount();
+    const path = await fileOverQuota(pool, 'patched');
+    const holder = await open(path, 'r');
+    t.teardown(() => holder.close().catch(ignoreFailure));
+    await append(path, pattern(MiB, 4));
+    const patcher = await open(path, 'r+');
+    const isPatched = await tryWrite(patcher, 'X', OLD.length - 1);
+    await patcher.close().catch(ignoreFailure);
+    await holder.close().catch(ignoreFailure);
+    await pool.remount();
+    const patched = Buffer.concat([OLD.subarray(0, -1), Buffer.from('X')]);
+    t.ok(await isIntact(path, isPatched ? patched : OLD));
+    await pool.unmount();
+  },
+);

@@ -43,10 +43,10 @@ await t.test('a dead disk is rebuilt and taken back, and a planned outage is lef
   for (let file = 0; file < 8; file++) await writeFile(pool.at(`file-${file}`), content);
   await pool.ostraka(['sync', pool.name]);
   t.match(await rebuildPoint(pool), { state: 'covered', message: /dead for 1 h\.$/ });
-  const holder = must(
-    (await status(pool)).disks.find(({ voter, shards }) => voter && shards !== 0)?.number,
-    'a voter has shards',
-  );
+  const findHolder = async (): Promise<number | undefined> =>
+    (await status(pool)).disks.find(({ voter, shards }) => voter && (shards ?? 0) > 0)?.number;
+  await until('the shards are counted', async () => (await findHolder()) !== undefined, WAIT_MS);
+  const holder = must(await findHolder(), 'a voter has shards');
   const reportOf = async (): Promise<StatusReport['disks'][number] | undefined> =>
     (await status(pool)).disks[holder - 1];
   const hasEvent = async (kind: string): Promise<boolean> =>

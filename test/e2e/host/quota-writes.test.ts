@@ -1,9 +1,9 @@
 /**
- * A write that does not fit a quota fails itself. The calls are Samba's: it opens with O_RDWR, may set the size, and
- * uses pwrite.
+ * A write that does not fit a quota fails by the time of the close, and with writethrough at once. The calls are
+ * Samba's: it opens with O_RDWR, may set the size, and uses pwrite.
  */
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import { constants, mkdir, open, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { shell } from '../../support/place.js';
@@ -18,28 +18,35 @@ for (const name of ['directory', 'owner']) await mkdir(pool.at(name));
 await shell('chgrp 7 "$1"; chmod g+s "$1"', [pool.at('owner')]);
 await pool.ostraka(['quota', 'set', pool.at('directory'), '--bytes', '700K']);
 await pool.ostraka(['quota', 'set', pool.name, '--gid', '7', '--bytes', '700K']);
-const skip = !JSON.stringify(await pool.status()).includes('DIRECT_IO_ALLOW_MMAP') && 'needs Linux 6.6';
 
-t.test('a new file keeps what has fitted', { skip }, async (t) => {
-  for (const path of [pool.at('directory/new'), pool.at('owner/new')]) {
-    const file = await open(path, 'wx+');
-    await file.write(data);
-    await t.rejects(file.write(data), EDQUOT);
-    await file.close();
-    t.ok(data.equals(await readFile(path)));
-    await shell(': >"$1"; rm "$1"', [path]);
-  }
+t.test('a new file that is read while it is written holds what was written', async (t) => {
+  const script = `exec 3>"$1" 4<"$1"
+    seq 1 10 >&3; tail <&4 >/dev/null; seq 11 200 >&3
+    seq 1 200 | cmp - "$1"; rm "$1"`;
+  await t.resolves(shell(`set -e; ${script}`, [pool.at('directory/log')]));
 });
 
-t.test('a file whose size was set first', { skip }, async (t) => {
-  const file = await open(pool.at('owner/sized'), 'wx+');
-  await file.truncate(MiB);
-  await file.sync();
-  await file.write(data);
-  await t.rejects(file.write(data), EDQUOT);
-  await file.close().catch(String);
-  t.ok(data.equals((await readFile(pool.at('owner/sized'))).subarray(0, data.length)), 'the write that fitted stays');
-  await rm(pool.at('owner/sized'));
+t.test('the close reports a write that did not fit', async (t) => {
+  const file = await open(pool.at('directory/large'), 'wx+');
+  await file.write(Buffer.concat([data, data])).catch(String);
+  await t.rejects(file.close(), { message: /-122|EDQUOT/ });
+  await rm(pool.at('directory/large'));
+});
+
+t.test('a shell cannot append under a full quota, and continues once there is room', async (t) => {
+  const log = pool.at('directory/log');
+  const filler = pool.at('directory/filler');
+  await writeFile(log, 'one\n');
+  // The reader makes the kernel keep the file's size, as `tail -f` does.
+  const reader = await open(log);
+  await writeFile(filler, Buffer.alloc(700 * 1024 - 6));
+  await t.rejects(shell('echo two >>"$1"', [log]));
+  await t.resolves(writeFile(filler, 'overwritten', { flag: constants.O_WRONLY }));
+  await shell(': >"$1"; rm "$1"', [filler]);
+  await shell('echo three >>"$1"', [log]);
+  t.equal(await reader.readFile('utf8'), 'one\nthree\n');
+  await reader.close();
+  await shell(': >"$1"; rm "$1"', [log]);
 });
 
 t.test('a copy within the pool that does not fit leaves the old file', async (t) => {
@@ -59,6 +66,28 @@ m = mmap.mmap(f, 3); m[0:1] = b'A'; os.pwrite(f, b'C', 2); print(m[:], os.pread(
   await pool.unmount();
   await pool.mount('-o', 'writethrough');
   t.ok((await stat(pool.at('owner/dated'))).mtimeMs > 1e9);
+});
+
+t.test('with writethrough, a new file keeps what has fitted', async (t) => {
+  for (const path of [pool.at('directory/new'), pool.at('owner/new')]) {
+    const file = await open(path, 'wx+');
+    await file.write(data);
+    await t.rejects(file.write(data), EDQUOT);
+    await file.close();
+    t.ok(data.equals(await readFile(path)));
+    await shell(': >"$1"; rm "$1"', [path]);
+  }
+});
+
+t.test('with writethrough, a file whose size was set first', async (t) => {
+  const file = await open(pool.at('owner/sized'), 'wx+');
+  await file.truncate(MiB);
+  await file.sync();
+  await file.write(data);
+  await t.rejects(file.write(data), EDQUOT);
+  await file.close().catch(String);
+  t.ok(data.equals((await readFile(pool.at('owner/sized'))).subarray(0, data.length)), 'the write that fitted stays');
+  await rm(pool.at('owner/sized'));
 });
 
 t.test('with writethrough, so does a write to an existing file', async (t) => {

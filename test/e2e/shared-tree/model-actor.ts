@@ -21,6 +21,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
@@ -34,6 +35,8 @@ interface File {
 }
 
 const NOTE = 'user.s3.meta.note';
+/** Two changes within one tick of the kernel's clock get the same time, and another actor may just have made one. */
+const CLOCK_TICKS_MS = 25;
 
 function ancestorsOf(key: string): string[] {
   const parent = dirname(key);
@@ -142,6 +145,7 @@ export class ModelActor {
         const mtime = async (): Promise<bigint | undefined> =>
           (await stat(bucket.at(dirname(key)), { bigint: true }).catch(unless('ENOENT')))?.mtimeNs;
         const before = await mtime();
+        await sleep(CLOCK_TICKS_MS);
         await put(key);
         assert.notEqual(await mtime(), before, "the directory's mtime");
       },

@@ -105,7 +105,7 @@ for (const seed of [11, 12, 13, 17]) {
         }
       }
       await collectAll(crashed);
-      await freeStranded({ ...crashed, storage, ...quiet, diskSet: { disk: () => undefined } });
+      await freeStranded({ ...crashed, storage, ...quiet, diskSet: { disk: () => undefined, members: () => [] } });
       test.same([...storage.blobs.keys()].sort(), [...blobs].sort(), 'exactly the blobs that are referred to are left');
     }
   });

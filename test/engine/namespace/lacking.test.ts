@@ -3,7 +3,7 @@
  * intact blobs stay intact.
  */
 import t from 'tap';
-import { PACK_LACKING_BYTES_MIN } from '../../../src/engine/namespace/limits.js';
+import { UNPACKED_BYTES_MAX } from '../../../src/engine/namespace/limits.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import { checkRows } from './check.js';
 import {
@@ -95,9 +95,11 @@ t.test('what waits is bounded', async (test) => {
   const inos = await many(pool, 40);
   await pool.namespace.packer.packAll();
   test.equal(await inlineExtents(pool), 40);
-  pool.namespace.packer.note(PACK_LACKING_BYTES_MIN);
-  await pool.namespace.idle();
-  test.equal(await inlineExtents(pool), 0, 'packed all the same');
+  pool.namespace.metadataStore.unpackedBytes = UNPACKED_BYTES_MAX;
+  inos.push(await writeFile(pool.namespace, ROOT, 'late', pattern(BYTES, 40)));
+  await pool.namespace.packer.packAll();
+  test.equal(await inlineExtents(pool), 40, 'the earlier files stay in the index, and the next one does not enter it');
+  test.equal(pool.storage.stores, 1);
   test.same(await wrong(pool, inos), []);
   await checkRows(pool.index);
 });

@@ -8,6 +8,7 @@ import { OperatingError, type ErrnoName } from '../../../src/base/errors.js';
 import { makeBlobId, makeSegmentId, segmentEpoch, type BlobId, type SegmentId } from '../../../src/base/data/ids.js';
 import type { Location, ShardPlace } from '../../../src/base/data/location.js';
 import { ClassLayouts } from '../../../src/data/storage/disks/class-layouts.js';
+import type { Protection } from '../../../src/data/storage/api/protection.js';
 import type {
   BlobProfile,
   ClassLayout,
@@ -226,6 +227,29 @@ export class MemoryStorage implements Storage {
     return false;
   }
 
+  async isRangeReadable(): Promise<boolean> {
+    return false;
+  }
+
+  doubtReadability(): void {
+    // Nothing is remembered.
+  }
+
+  readonly unavailableDisks = [];
+
+  /** Every shard that has a place is online. */
+  protectionOf({ k, m, shards }: Location, bad: readonly number[]): Protection {
+    const onlineShards = shards.flatMap(({ disk }, shard) => (disk === 0 || bad.includes(shard) ? [] : [shard]));
+    const spare = onlineShards.length - k;
+    return { m, spare, onlineSpare: spare, zoneExcess: 0, onlineShards, offlineDisks: [] };
+  }
+
+  protectionOfNewBlob(storageClass: number): Protection {
+    const { m } = this.profileOf(storageClass);
+    const spare = this.lacking ? m - this.missing.length : m;
+    return { m, spare, onlineSpare: spare, zoneExcess: 0, onlineShards: [], offlineDisks: [] };
+  }
+
   async verify(location: Location): Promise<boolean> {
     return this.blobs.has(location.blob);
   }
@@ -369,8 +393,22 @@ export class MemoryStorage implements Storage {
     return Promise.resolve();
   }
 
-  async freeMissed(): Promise<number> {
-    return 0;
+  readonly #postponed: FoundRecord[] = [];
+
+  postpone(record: FoundRecord): void {
+    this.#postponed.push(record);
+  }
+
+  postponed(): FoundRecord[] {
+    return this.#postponed.splice(0);
+  }
+
+  get hasPostponed(): boolean {
+    return this.#postponed.length > 0;
+  }
+
+  async syncRecord(): Promise<boolean> {
+    return true;
   }
 
   roomBytes(): ReadonlyMap<number, number> {

@@ -1,5 +1,6 @@
 /** Provides a front end without a kernel, and builds requests for it. */
 import { FuseFrontEnd, type FrontEndOptions } from '../../../src/frontend/fuse/front-end.js';
+import { FUSE_MINOR_MAX, InitFlag, Opcode } from '../../../src/frontend/fuse/wire/protocol.js';
 import { FakeChannel, settled } from './fake-channel.js';
 import { standingClock } from './session.js';
 
@@ -20,6 +21,11 @@ export function words(...values: number[]): Buffer {
 }
 
 export const name = (text: string): Buffer => Buffer.from(`${text}\0`, 'latin1');
+
+/** The INIT of a kernel that offers the write-back cache. */
+export function init(minor = FUSE_MINOR_MAX): Buffer {
+  return message(Opcode.INIT, 0, Buffer.concat([words(7, minor, 0, 1 << InitFlag.WRITEBACK_CACHE), Buffer.alloc(48)]));
+}
 
 export interface Bench {
   readonly channel: FakeChannel;

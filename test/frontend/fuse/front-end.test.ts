@@ -13,7 +13,7 @@ import type { Attributes } from '../../../src/engine/namespace/api/namespace.js'
 import { openPool, root } from '../../engine/namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { settled } from './fake-channel.js';
-import { bench, errno, message, name, words } from './front-end-bench.js';
+import { bench, errno, init, message, name, words } from './front-end-bench.js';
 import { MemoryNamespace } from '../memory-namespace.js';
 import { standingClock } from './session.js';
 
@@ -140,6 +140,7 @@ t.test('a write is copied before the batch ends and answered when it is done', a
 t.test("a write that clears set-id bits leaves the kernel's ctime", async (t) => {
   const { namespace } = await openPool(t);
   const { send } = bench(namespace);
+  await send(init());
   const { attributes, handle } = await namespace.create(1, 'f', 0o4755, constants.O_RDWR, root);
   const ctime = { seconds: 1000, nanoseconds: 0 };
   await namespace.setattr(attributes.ino, { mtime: ctime, ctime }, root);
@@ -176,6 +177,7 @@ t.test('set-id bits go with a new owner and with a truncation, directories keep 
 t.test('write-back that fails: errno, and cached pages must go', async (t) => {
   const namespace = new MemoryNamespace();
   const { send, invalidated } = bench(namespace);
+  await send(init());
   const { attributes, handle } = await namespace.create(1, 'f', 0o644, 0, { uid: 0, gid: 0, pid: 0 });
   namespace.failWrites = attributes.ino;
   const write = (flags: number): Buffer =>

@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import type { CopiesReport } from '../../../src/copies/backup/backup-report.js';
+import type { CopiesReport } from '../../../src/copies/backup/common/backup-report.js';
 import { environmentIn, killAllIn } from '../../data/disk/s3/test-store.js';
 import { TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';

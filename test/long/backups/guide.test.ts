@@ -2,7 +2,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { CopiesReport } from '../../../src/copies/backup/backup-report.js';
+import type { CopiesReport } from '../../../src/copies/backup/common/backup-report.js';
 import { BUCKET, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { Guide } from '../../support/manual/guide.js';

@@ -7,7 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import type { RunResult } from '../../../src/copies/backup/results.js';
+import type { RunResult } from '../../../src/copies/backup/common/results.js';
 import { sleep, until, mainProgram, TestPool } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 import { describeTree, randomFile } from '../../support/tree.js';

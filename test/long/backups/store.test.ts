@@ -8,7 +8,7 @@ import * as v from 'valibot';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { pointReportSchema, runResultSchema } from '../../../src/copies/backup/results.js';
+import { pointReportSchema, runResultSchema } from '../../../src/copies/backup/common/results.js';
 import { BUCKET, TestStore } from '../../data/disk/s3/test-store.js';
 import { sleep, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';

@@ -72,6 +72,17 @@ t.test('ordinary commands work on every node', async (t) => {
     );
     t.equal(scrubs.filter(({ job }) => job !== null).length, 1, 'only the leader scrubs');
   }
+  const live = { total: { live_bytes: BODY.length } };
+  t.match(await two.json('du', CLUSTER, '--all'), { partitions: [live, live] });
+  for (const bucket of BUCKETS) {
+    const once = (fields: object) => ({ partitions: { length: 1, 0: fields }, failed: { length: 0 } });
+    const path = `/${bucket}/a`;
+    t.match(await one.json('snapshot', 'versions', CLUSTER, path, '--all'), once({ items: [{ snapshots: 1 }] }));
+    t.match(await two.json('snapshot', 'exclude', CLUSTER, `/${bucket}`, '--all'), once({ changed: true }));
+    t.match(await two.json('snapshot', 'include', CLUSTER, `/${bucket}`, '--all'), once({ changed: true }));
+    t.match(await one.json('snapshot', 'purge', CLUSTER, path, '--all', '--yes'), once({ snapshots: ['kept'] }));
+    t.match(await two.ostraka(['snapshot', 'purge', CLUSTER, path, '--all', '--yes'], true), { code: 3 });
+  }
   t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), {
     code: 0,
     stdout: /near\.1 +node\d.* good/,

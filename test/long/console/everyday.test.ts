@@ -141,7 +141,10 @@ await t.test('everyday work', { ...needsChromium, timeout: 600_000 }, async (t) 
     await fill({ 'Key or passphrase': 'correct horse' });
     await button(page, 'Attach the backup').click();
     await dialog(page).getByText('of another pool').waitFor();
-    await button(page, 'Done').click();
+    t.notMatch((await pool.ostraka(['backup', 'list', pool.name])).stdout, usb, 'nothing is defined yet');
+    await button(page, 'Add, and choose a point').click();
+    await page.getByText('From another pool').waitFor();
+    await visit(page, '#/backups');
     await choose(page, 'old', 'Check');
     await page
       .getByRole('alert')

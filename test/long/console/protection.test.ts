@@ -42,9 +42,11 @@ async function schedule(t: Test, page: Page): Promise<void> {
   await look(t, page, 'scrub-schedule');
   await follow(page, 'snapshots', 'Schedule snapshots');
   await dialog(page).waitFor();
+  await dialog(page).getByLabel('Space to keep free').fill('1%');
   await look(t, page, 'snapshot-schedule');
   await button(dialog(page), 'Save').click();
   await page.getByText('The pool keeps 24 hourly, 30 daily and 12 monthly snapshots.').waitFor();
+  await page.getByText('They give way when history takes more than 50% or less than 1% is free.').waitFor();
   await page.getByRole('table', { name: 'Snapshots' }).getByText('Scheduled').waitFor();
   await look(t, page, 'snapshots');
 }
@@ -127,6 +129,7 @@ for (const [device, viewport] of Object.entries(VIEWPORTS)) {
       const pool = await TestPool.create(t, { disks: 3 });
       const photo = randomBytes(300_000);
       await pool.mount();
+      await pool.ostraka(['settings', pool.name, 'scrub-interval=off']);
       await mkdir(pool.at('photos/summer'), { recursive: true });
       await writeFile(pool.at('photos/summer/beach.jpg'), photo);
       const page = await (await ConsoleRig.create(t, pool)).operator(t, { viewport });

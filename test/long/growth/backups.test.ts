@@ -115,7 +115,8 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
       [first, POOLS[0]],
       [second, POOLS[1]],
     ] as const) {
-      await at(
+      // The moves have taken most files from partition 0, so its newest point must be asked for.
+      const { stderr } = await at(
         place,
         'backup',
         'restore',
@@ -126,7 +127,10 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
         '--into',
         'restored',
         '--exact',
+        '--at',
+        'latest',
       );
+      if (place === first) t.match(stderr, /most files had vanished|far smaller/);
     }
     t.same(await found(second, 'moved'), moved);
     t.same({ ...(await found(first, 'split')), ...(await found(second, 'split')) }, split);

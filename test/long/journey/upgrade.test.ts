@@ -130,5 +130,12 @@ t.test('the package of 0.4.0 is upgraded under load', { skip }, async (t) => {
     ostraka check nas --data
     ostraka alert test nas`);
   await eventually('the alert arrives', async () => mails.length > mailsBefore);
-  t.same(await server.faults(), []);
+  const faults = await server.faults();
+  t.match(
+    faults,
+    { length: 1, 0: /cannot be locked \(EPERM\).*ostraka systemd install/ },
+    'the unit lacks a capability',
+  );
+  await server.shell('ostraka systemd install nas /srv/nas; systemctl stop ostraka@nas');
+  t.match(await server.shell('touch /srv/nas/stray 2>&1 || true'), 'Operation not permitted');
 });

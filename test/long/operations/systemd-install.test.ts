@@ -32,7 +32,9 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
     t.match(await sh('! ostraka systemd install p /srv/old -o noallow_other --enable'), /Nothing was changed/);
     await sh('ostraka systemd install p /srv/old -o ro,noallow_other,writethrough');
     t.match(await sh('! ostraka systemd install p /srv/old --enable'), 'without ro, noallow_other, writethrough');
-    t.match(await sh('ostraka systemd install p /srv/new'), /only after "systemctl restart/);
+    const moved = await sh('ostraka systemd install p /srv/new');
+    t.match(moved, /only after "systemctl restart/);
+    t.match(moved, '/srv/old stays locked', 'a crash would start the service in its new place');
     t.match(await sh('! ostraka systemd install p /srv/new --enable'), /is not mounted at \/srv\/new/);
   });
 
@@ -57,6 +59,7 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
     await sh('systemctl stop ostraka@p; for start in 1 2 3 4 5 6; do ! systemctl start ostraka@p; done || true');
     t.match(await sh('ostraka systemd install p /srv/new --credential two.cred --enable'), 'now and at every boot.');
     t.match(await sh('findmnt /srv/new'), /fuse\.ostraka/);
+    await sh('! touch /srv/old/refused');
   });
 
   await t.test('a mount that still has a removed option is not reported as changed', async (t) => {
@@ -67,21 +70,25 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   await t.test('a service starts once its late disks have come, also over a stray file', async (t) => {
     const becomes = (state: string): Promise<unknown> =>
       until(state, async () => (await container.show('ostraka@p', 'ActiveState')) === state, 600_000, 1000);
-    await sh('systemctl stop ostraka@p; echo late >/srv/new/stray; mv /mnt/a /mnt/late; ! systemctl start ostraka@p');
+    await sh('systemctl stop ostraka@p; ! touch /srv/new/refused');
+    await sh('chattr -i /srv/new; echo late >/srv/new/stray; mv /mnt/a /mnt/late; ! systemctl start ostraka@p');
+    await sh('! touch /srv/new/refused');
     await becomes('failed');
     await sh('systemctl is-active ostraka-retry-p.timer; mv /mnt/late /mnt/a');
     await sh('systemctl start ostraka-retry-p.service');
     await becomes('active');
     const events = await sh('ostraka events p');
     t.equal(events.match(/Files were written to \/srv\/new while the pool was not mounted/g)?.length, 1);
+    t.equal(await sh('cat /srv/new.stray-*/stray'), 'late ');
+    t.match(await sh('ostraka doctor p || true'), /are in\s+\/srv\/new\.stray-/);
     t.notMatch(await container.journal('-u', 'ostraka@p'), /Failed to kill|not be started again/);
   });
 
   await t.test('a service does not cover another file system', async (t) => {
-    await sh('systemctl stop ostraka@p; mkdir /srv/new/other; mount -t tmpfs other /srv/new/other');
+    await sh('systemctl stop ostraka@p; chattr -i /srv/new; mkdir /srv/new/other; mount -t tmpfs other /srv/new/other');
     await sh('! systemctl start ostraka@p');
     t.match(await container.journal('-u', 'ostraka@p'), 'the mount point is not empty');
-    await sh('systemctl stop ostraka@p; umount /srv/new/other; rm /srv/new/stray');
+    await sh('systemctl stop ostraka@p; umount /srv/new/other');
   });
 
   await t.test('the other binding is not expected to admit other users', async (t) => {
@@ -89,6 +96,14 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
     const [, libfuse = ''] = /libfuse\.so\.2 .*=> (.*)/.exec(libraries.stdout) ?? [];
     await container.write('/root/libfuse', await readFile(libfuse, 'base64'));
     await sh('base64 -d libfuse >/usr/lib/libfuse.so.2; ostraka systemd uninstall p');
+    await sh('mkdir /srv/new/volume; ostraka mount p /srv/new --key-file two');
+    await sh('ostraka systemd install p /srv/new --credential two.cred; ostraka unmount p');
+    t.equal(
+      await sh('! touch /srv/new/volume/file 2>/dev/null; ls /srv/new'),
+      '',
+      'no directory stays open below the mount',
+    );
+    await sh('ostraka systemd uninstall p');
     const said = await sh('ostraka systemd install p /srv/new --credential two.cred -o binding=fuse-native --enable');
     t.match(said, 'now and at every boot.');
     await sh('systemctl stop ostraka@p; ostraka systemd install p /srv/new -o binding=channel --enable');
@@ -100,7 +115,7 @@ t.test('a service is installed again', { skip: (await cannotBoot()) ?? false }, 
   });
 
   await t.test('doctor knows what starts at boot', async (t) => {
-    const enabled = await sh('ostraka scrub p --watch; ! ostraka doctor p');
+    const enabled = await sh('ostraka settings p scrub-interval=off; ostraka scrub p --watch; ! ostraka doctor p');
     t.match(enabled, 'its timer is enabled');
     t.notMatch(enabled, '(boot)');
     const disabled = await sh('systemctl disable ostraka@p ostraka-scrub@p.timer; ! ostraka doctor p');

@@ -36,6 +36,11 @@ calls = {
     'mkdir': lambda x: os.mkdir('d/new'),
     'symlink': lambda x: os.symlink('f', 'd/new'),
     'rename the directory': lambda x: os.rename('d', 'moved'),
+    'rmdir a full subdirectory': lambda x: os.rmdir('d/full'),
+    'replace a full subdirectory': lambda x: os.rename('empty', 'd/full'),
+    'rmdir the directory': lambda x: os.rmdir('d'),
+    'replace the directory': lambda x: os.rename('empty', 'd'),
+    'rename a subdirectory onto a full one': lambda x: os.rename('d/full', 'full'),
     'chmod': lambda x: os.chmod(x, 0o700),
     'chown': lambda x: os.chown(x, 1, 1),
     'touch': lambda x: os.utime(x),
@@ -49,7 +54,7 @@ for flag in 'ia':
     for inode in ['d/f', 'd']:
         for name, call in calls.items():
             tree = os.path.join(sys.argv[1], flag + str(len(inode)) + name)
-            os.makedirs(tree + '/d')
+            for path in ['d/full/entry', 'full/entry', 'empty']: os.makedirs(os.path.join(tree, path))
             os.chdir(tree)
             for path in ['d/f', 'other']: opened(path, os.O_CREAT | os.O_WRONLY, lambda fd: os.write(fd, b'data'))
             os.setxattr(inode, 'user.old', b'1')
@@ -65,7 +70,7 @@ t.test('chattr +i and +a refuse what they refuse on ext4, and also the rename of
     (await run('python3', ['-c', SCRIPT, join(directory, 'trees')], { limitMs: 300_000 })).stdout.trim().split('\n');
   const ext4 = await outcomes(must(pool.disks[0], 'a disk'));
   const ours = await outcomes(pool.mountpoint);
-  t.same([ext4.length, ours.length], [100, 100]);
+  t.same([ext4.length, ours.length], [120, 120]);
   t.same(
     ours.filter((line) => !ext4.includes(line)),
     ['+i d/f, rename the directory: EPERM', '+a d/f, rename the directory: EPERM'],

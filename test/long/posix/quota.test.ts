@@ -90,8 +90,6 @@ t.test('a program that keeps writing gets the error, long before it closes', asy
   const dir = pool.at('stream');
   await mkdir(dir);
   await pool.ostraka(['quota', 'set', dir, '--bytes', '8M']);
-  // Writes to a file that is not empty go through the kernel's cache.
-  await writeFile(`${dir}/endless`, 'a');
   // A gigabyte, with time for the kernel to write back.
   const script = `
 import os, sys, time

@@ -1,13 +1,13 @@
 /**
- * On a pool that a snapshot keeps full, the status names the cause, the schedule reports its failure, and deleting the
- * snapshot makes room.
+ * On a pool that a snapshot keeps full, the status names the cause, the schedule reports its failure, and a purge and
+ * the deletion of the snapshot make room.
  */
 import { readdir, rm, statfs, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { TestPool } from '../../support/pool.js';
 
-t.test('deleting a snapshot works on a full pool', async (t) => {
+t.test('purging a path and deleting a snapshot work on a full pool', async (t) => {
   const pool = await TestPool.create(t, { disks: 3, loopBytes: 96 * MiB });
   await pool.mount();
   const snapshot = (verb: string, ...args: string[]): ReturnType<TestPool['ostraka']> =>
@@ -42,7 +42,9 @@ t.test('deleting a snapshot works on a full pool', async (t) => {
   t.match((await pool.daemonLog()).join('\n'), /the snapshot schedule failed/);
   t.equal((await snapshot('schedule', '--off')).code, 0);
 
-  t.match(await snapshot('delete', 'full'), { code: 0, stdout: /freed 4\d(\.\d)? MiB/ });
+  t.match(await snapshot('purge', 'old0', '--yes'), { code: 0, stdout: /frees 4\.0 MiB/ });
+  await writeFile(pool.at('after the purge'), Buffer.alloc(MiB), { flush: true });
+  t.match(await snapshot('delete', 'full'), { code: 0, stdout: /freed 3\d(\.\d)? MiB/ });
   const { bavail, bsize } = await statfs(pool.mountpoint);
   t.ok(bavail * bsize > 24 * MiB, `${bavail * bsize} bytes are free when the command returns`);
   await writeFile(pool.at('again'), Buffer.alloc(16 * MiB), { flush: true });

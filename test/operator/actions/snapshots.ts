@@ -1,5 +1,5 @@
 /** Snapshots of the documents. The checks read the snapshots, and compare the trees. */
-import { mkdir } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { exists } from '../../support/pool.js';
 import { someOptions, type Action } from '../action.js';
@@ -19,6 +19,18 @@ export async function newSnapshot(world: World, dice: Dice) {
   await world.call('snapshot-create', { name });
   await world.documents.edit(dice);
   return { name, state };
+}
+
+/** Makes a directory with two files, which is no part of the documents. */
+async function newFolder(world: World, dice: Dice) {
+  const folder = world.fresh('folder');
+  const content = dice.bytes(dice.pick([100, 300_000]));
+  await mkdir(world.pool.at(folder));
+  for (const name of ['kept', 'other']) await writeFile(world.pool.at(folder, name), content);
+  const namesIn = (snapshot: string) => readdir(world.pool.at('.ostraka/snapshots', snapshot, folder));
+  const claimUntouched = async () =>
+    claim('the present file is unchanged', content.equals(await readFile(world.pool.at(folder, 'kept'))), true);
+  return { folder, namesIn, claimUntouched };
 }
 
 export const snapshotActions: readonly Action[] = [
@@ -102,6 +114,54 @@ export const snapshotActions: readonly Action[] = [
     },
   },
   {
+    name: 'snapshot exclude',
+    operations: ['snapshot-exclude'],
+    async plan(world, dice) {
+      const { folder, namesIn, claimUntouched } = await newFolder(world, dice);
+      const isExcluded = dice.oneIn(2);
+      if (!isExcluded) await world.call('snapshot-exclude', { path: [folder], excluded: true });
+      return {
+        command: words`snapshot ${isExcluded ? 'exclude' : 'include'} tank /${folder}`,
+        async check() {
+          const { name, state } = await newSnapshot(world, dice);
+          claim('the files in the snapshot', await namesIn(name), isExcluded ? [] : ['kept', 'other']);
+          await claimTree(documentsIn(world, name), state);
+          await claimUntouched();
+          await rm(world.pool.at(folder), { recursive: true });
+        },
+      };
+    },
+  },
+  {
+    name: 'snapshot purge',
+    operations: ['snapshot-purge'],
+    async plan(world, dice) {
+      const { folder, namesIn, claimUntouched } = await newFolder(world, dice);
+      const taken = [await newSnapshot(world, dice), await newSnapshot(world, dice)];
+      await rm(world.pool.at(folder, 'other'));
+      const purged = dice.pick(['kept', 'other']);
+      const records = async () => {
+        const { items } = await world.call('snapshot-list', {});
+        const own = items.filter(({ name }) => taken.some((each) => each.name === name));
+        return own.flatMap(({ purges = [] }) => purges.filter(({ path }) => path === `/${folder}/${purged}`));
+      };
+      return {
+        command: words`snapshot purge tank /${folder}/${purged} --yes`,
+        sets: Object.fromEntries(taken.map(({ name }) => [`snapshot/${name}/purges`, ANY])),
+        isDone: async () => (await records()).length > 0,
+        async check() {
+          await eventually('the purge ends', async () => (await records()).every(({ state }) => state === 'done'));
+          claim('the snapshots with a record', (await records()).length, taken.length);
+          for (const { name, state } of taken) {
+            claim('the files in the snapshot', await namesIn(name), [purged === 'kept' ? 'other' : 'kept']);
+            await claimTree(documentsIn(world, name), state);
+          }
+          await claimUntouched();
+        },
+      };
+    },
+  },
+  {
     name: 'snapshot hold',
     operations: ['snapshot-hold'],
     async plan(world, dice) {
@@ -124,10 +184,11 @@ export const snapshotActions: readonly Action[] = [
         [words`--weekly ${count}`, { weekly: count }],
         [words`--monthly ${count}`, { monthly: count }],
       ]);
+      const share = `${dice.between(40, 90)}%`;
       const hasTakenOne = async () => (await world.call('snapshot-list', {})).items.some(({ scheduled }) => scheduled);
       return {
-        command: words`snapshot schedule tank ${options}`,
-        sets,
+        command: words`snapshot schedule tank ${options} --max-history ${share}`,
+        sets: { ...sets, 'schedule/max_history': share },
         check: () => eventually('the schedule takes a snapshot', hasTakenOne),
       };
     },

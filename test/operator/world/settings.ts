@@ -25,6 +25,7 @@ const NO_SETTINGS = {
     'verified_at',
     'is_away',
     'mass_change',
+    'vanished_points',
     'free_space',
     'key_file',
   ],
@@ -116,6 +117,7 @@ async function ofPool(world: World): Promise<Named> {
   const members = disks.map(({ number, zone, group, taken_offline: offline }) => ({ number, zone, group, offline }));
   // The schedule and the backups take and delete their own snapshots.
   const { items } = await call('snapshot-list', {});
+  const { schedule, budget } = await call('snapshot-schedule', {});
   const snapshots = items.filter(({ name }) => /^snapshot\d+$/.test(name));
   const quotas = (await call('quota-usage', {})).items.filter((quota) => quota.bytes_limit ?? quota.inodes_limit);
   const directoryQuotas = (await call('quota-list', {})).quotas.filter(({ bucket }) => !bucket);
@@ -132,7 +134,7 @@ async function ofPool(world: World): Promise<Named> {
     mirror: Object.fromEntries((replicas ?? []).map(({ path }) => [path.slice(1), true])),
     target: byName(targets, 'name', NO_SETTINGS.target),
     snapshot: byName(snapshots, 'name'),
-    schedule: (await call('snapshot-schedule', {})).schedule,
+    schedule: { ...schedule, ...budget },
     quota: { ...byName(quotas, 'name', NO_SETTINGS.quota), ...byName(directoryQuotas, 'path', NO_SETTINGS.quota) },
     alert: byName((await call('alert-list', {})).items, 'id', NO_SETTINGS.alert),
     slot: encryption && byName((await call('encryption-slots', {})).slots, 'number'),

@@ -13,6 +13,7 @@ t.test('the interval counts from the start of the last scrub that read everythin
   t.equal(nextDay(), 100);
   t.equal(nextDay(run('done', 90, 92)), 120);
   t.equal(nextDay(run('failed', 90, 92)), 120, 'it has found damage');
+  t.equal(nextDay(run('failed', 98, 99, { skippedDisks: [{ disk: 3 }] })), 105.5, 'it has skipped a disk');
   t.equal(nextDay(run('failed', 99, 100, null), run('done', 60, 61)), 100.5, 'it has broken off');
   t.equal(nextDay(run('cancelled', 99, 100), run('done', 80, 81)), 110);
   t.equal(nextDay(run('done', 60, 100)), 100.5, 'it took longer than the interval');
@@ -44,4 +45,31 @@ t.test('a scheduled scrub is given the end of its interval', async (t) => {
   const clock = { now: () => ({ seconds: 100 * DAY, nanoseconds: 0 }) };
   await scrubSchedule({ jobs, clock, settings: () => ({ scrubIntervalMs: 7 * DAY * 1000 }) }).step(false);
   t.same(started, [{ deadline: { from: 100 * DAY, at: 107 * DAY } }]);
+});
+
+/** Returns the days on which scrubs begin, in a pool that was first opened on day 0. */
+async function scrubDays(intervalDays: number, timerDays?: readonly number[]): Promise<number[]> {
+  const runs: JobRun[] = [];
+  let day = 0;
+  const start = async (): Promise<void> => void runs.unshift(run('done', day, day));
+  const schedule = scrubSchedule({
+    jobs: { isActive: () => false, history: () => runs, start },
+    clock: { now: () => ({ seconds: day * DAY, nanoseconds: 0 }) },
+    settings: () => ({ scrubIntervalMs: intervalDays * DAY * 1000 }),
+    presetAt: () => 0,
+    hasTimer: async () => timerDays !== undefined,
+  });
+  for (; day <= 120; day++) {
+    if (timerDays?.includes(day) === true) await start();
+    await schedule.step(false);
+  }
+  return runs.map(({ startedAt }) => startedAt / DAY).reverse();
+}
+
+t.test('a new pool is scrubbed once a month, with or without a timer', async (t) => {
+  const firstsOfMonths = [31, 59, 90, 120];
+  t.same(await scrubDays(30), [30, 60, 90, 120]);
+  t.same(await scrubDays(30, firstsOfMonths), firstsOfMonths);
+  t.same(await scrubDays(30, []), [35, 70, 105], 'the timer does not fire');
+  t.same(await scrubDays(20, [31]), [20, 31, 51, 71, 91, 111], 'a shorter interval holds');
 });

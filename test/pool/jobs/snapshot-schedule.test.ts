@@ -1,11 +1,13 @@
 /** Tests the snapshot schedule over a list of snapshots in memory, with a clock that the test sets. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { Supervisor } from '../../../src/base/tasks/supervisor.js';
+import { DEFAULT_BUDGET, NO_BUDGET } from '../../../src/pool/jobs/snapshot-budget.js';
 import { NO_SCHEDULE, timeName } from '../../../src/pool/jobs/snapshot-schedule.js';
-import { SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
-import { encodeSetting, settingKey } from '../../../src/metadata/index/schema/pool-rows.js';
+import { type InheritedSchedule, scheduleKey, SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
+import { decodeSetting, encodeSetting, settingKey } from '../../../src/metadata/index/schema/pool-rows.js';
 import type { Snapshot } from '../../../src/engine/namespace/api/snapshots.js';
 import { indexAfter } from '../../engine/namespace/fixture.js';
 
@@ -19,17 +21,19 @@ class Scene {
   snapshots: Snapshot[] = [];
   seconds = at('2031-05-17T14:30:00');
   full = false;
-  inherited: typeof NO_SCHEDULE | undefined;
+  idle = false;
+  inherited: InheritedSchedule | undefined;
   #lastId = 0;
   #poll: () => void = () => undefined;
   #polled: () => void = () => undefined;
   readonly scheduler = this.newScheduler();
 
-  newScheduler(keepsAll = false): SnapshotScheduler {
+  newScheduler(keepsAll = false, isPartition = false): SnapshotScheduler {
     const store = {
       all: () => this.snapshots,
       get: (name: string) => this.snapshots.find((each) => each.name === name),
       create: async (name: string, { scheduled = false } = {}) => this.take(name, scheduled),
+      isUnchangedSince: async () => this.idle,
       delete: async (name: string) => {
         this.snapshots = this.snapshots.filter((each) => each.name !== name);
       },
@@ -39,12 +43,14 @@ class Scene {
       this.#polled();
       return () => undefined;
     };
-    const clock = { now: () => ({ seconds: this.seconds, nanoseconds: 0 }), after, monotonicMs: () => 0 };
+    const now = () => ({ seconds: this.seconds, nanoseconds: 0 });
+    const clock = { ...systemClock, now, after, monotonicMs: () => 0 };
     return new SnapshotScheduler({
       index: this.index,
       store,
       gate: { refusal: () => (keepsAll ? new OperatingError('EBUSY', 'undecided') : undefined) },
       inherited: () => this.inherited,
+      createPart: isPartition ? async (name) => this.take(name, true) : undefined,
       clock,
       log: () => undefined,
       tasks: new Supervisor({ clock, log: (_, text) => this.errors.push(text) }),
@@ -206,4 +212,66 @@ t.test("only a partition that has never had a schedule adopts its cluster's, and
     await scene.advance(DAY);
   }
   t.same([added.names.length, own.names.length], [2, 5]);
+});
+
+t.test('a new schedule gets a budget, in a row of its own', async (t) => {
+  const { scheduler, index } = await started({ daily: 5 });
+  t.same(await scheduler.budget(), DEFAULT_BUDGET);
+  await scheduler.change({}, { min_free: '1 G' });
+  await scheduler.change({ daily: 6 });
+  t.same(await scheduler.budget(), { ...DEFAULT_BUDGET, min_free: '1024MiB' });
+  t.equal(decodeSetting(must(await index.get(scheduleKey()), 'it is stored')), 'daily=6');
+  await t.rejects(scheduler.change({ daily: 7 }, { max_history: '20' }), { code: 'EINVAL' });
+  t.equal((await scheduler.schedule()).daily, 6);
+});
+
+t.test('a budget that cannot be read is replaced only as a whole', async (t) => {
+  const { scheduler, index } = await started({ daily: 5 });
+  await index.transact(async (tx) => {
+    tx.put(settingKey('snapshot-budget'), encodeSetting('max-history=half'));
+  });
+  await scheduler.change({ daily: 6 });
+  await t.rejects(scheduler.change({}, { min_free: '5%' }), /damaged/);
+  await scheduler.change({}, { max_history: 'none', min_free: '5%' });
+  t.same(await scheduler.budget(), { ...NO_BUDGET, min_free: '5%' });
+});
+
+t.test("a partition adopts the budget of its cluster's schedule, if that has one", async (t) => {
+  for (const budget of [{ ...DEFAULT_BUDGET, min_free: '5%' }, undefined]) {
+    const scene = new Scene();
+    scene.inherited = { ...NO_SCHEDULE, daily: 2, budget };
+    scene.scheduler.task.start(0);
+    await scene.advance(DAY);
+    scene.inherited = undefined;
+    t.same(await scene.scheduler.budget(), budget ?? NO_BUDGET);
+  }
+});
+
+t.test('a snapshot that stands for skipped ones is kept for their periods, also after a crash', async (t) => {
+  const scene = await started({ hourly: 1, daily: 2, monthly: 2 });
+  await scene.advance(HOUR);
+  scene.idle = true;
+  await scene.advance(DAY, 20);
+  t.same(scene.names, ['2031-05-17T14-30-00Z', '2031-05-17T15-30-00Z']);
+  t.equal(await scene.scheduler.skippedAt(), scene.seconds);
+  scene.idle = false;
+  await scene.advance(15);
+  t.equal(scene.names.length, 2, 'the first change does not bring a snapshot forward');
+  scene.newScheduler().task.start(0);
+  await scene.advance(DAY, 5);
+  t.same(
+    scene.names.map((name) => name.slice(5, 13)),
+    ['05-17T14', '05-17T15', '06-10T15', '06-11T15'],
+    "it is June's monthly snapshot",
+  );
+});
+
+t.test('a partition skips nothing, so that no snapshot of the cluster lacks its part', async (t) => {
+  const scene = new Scene();
+  const scheduler = scene.newScheduler(false, true);
+  scene.idle = true;
+  scheduler.task.start(0);
+  await scheduler.change({ hourly: 5 });
+  await scene.advance(HOUR, 2);
+  t.equal(scene.names.length, 3);
 });

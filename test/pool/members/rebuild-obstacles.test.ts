@@ -1,7 +1,7 @@
 /** Tests the room that the rebuild of a dead disk needs in a pool with several classes (I19). */
 import t from 'tap';
 import type { Member } from '../../../src/data/disk/identity/membership.js';
-import { rebuildObstacles, withOtherPartitions } from '../../../src/pool/members/rebuild-obstacles.js';
+import { rebuildObstacles, withOtherPools } from '../../../src/pool/members/rebuild-obstacles.js';
 
 const CLASSES = [
   { name: 'STANDARD', k: 2, m: 1, group: '' },
@@ -18,7 +18,7 @@ function blockedWith(rooms: readonly number[], used: readonly number[] = []): st
     ['WIDE', byDisk([9, 9, 9, 9, 12])],
   ]);
   const ownUse = { shardBytes, roomBytes: byDisk(rooms), reclaimableBytes: new Map<string, number>() };
-  const obstacles = rebuildObstacles(scene, 1, withOtherPartitions(ownUse, byDisk(used)));
+  const obstacles = rebuildObstacles(scene, 1, withOtherPools(ownUse, byDisk(used)));
   return obstacles.map(({ name }) => name);
 }
 

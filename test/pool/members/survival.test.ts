@@ -112,7 +112,7 @@ t.test('a pool grows from one disk, moves its index, and loses its first disk', 
     lost: [],
     shared: [],
     counted: await pool.contents.current(),
-    damaged: { endangered: 0, lost: 0, spare: new Map() },
+    damaged: { endangered: 0, spare: new Map() },
   };
   t.match(await reportClasses(pool, before), {
     status: { disks_may_fail: 0 },
@@ -175,7 +175,7 @@ t.test('heal finds what an outdated copy of a disk lacks, and secrets count too'
         lost: [],
         shared,
         counted: undefined,
-        damaged: { endangered: 0, lost: 0, spare: new Map() },
+        damaged: { endangered: 0, spare: new Map() },
       })
     ).status.index?.survives;
   t.same([await survives([]), await survives([[SYSTEM_DISK, 1]])], [2, 1]);

@@ -103,7 +103,10 @@ for (const during of byTier(['start'], ['start', 'recovery'])) {
       const overtaken = {
         scan: () => storage.scan(),
         current: (where) => storage.current(where),
-        freeMissed: () => Promise.resolve(0),
+        postponed: () => [],
+        postpone: (record) => storage.postpone(record),
+        protectionOf: (...args) => storage.protectionOf(...args),
+        syncRecord: (record) => storage.syncRecord(record),
         freeRecord: (record) => storage.freeRecord(record),
         inspect: async (...args) => {
           await freeStranded(search);

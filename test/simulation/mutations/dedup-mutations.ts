@@ -74,6 +74,16 @@ const movesToAnyBlob = replacing(
     },
 );
 
+/** The comparison of the two copies would also refuse a blob that is gone. */
+const comparesNoTargets = replacing(
+  KeptBlobs.prototype,
+  'leave',
+  (leave) =>
+    function (this: KeptBlobs, change, content, extent) {
+      return leave.call(this, change, content, extent, []);
+    },
+);
+
 export const dedupMutations = {
   'compare bytes before sharing them': together(
     collidingHashes,
@@ -82,8 +92,11 @@ export const dedupMutations = {
   'keep a duplicate for the index backup': replacing(
     KeptBlobs.prototype,
     'leave',
-    () => async (change, content, extent) => deleteExtentRow(change, content, extent),
+    () => async (change, content, extent) => {
+      deleteExtentRow(change, content, extent);
+      return true;
+    },
   ),
   'share only an unchanged extent': together(movesChangedExtents, slowMoves),
-  'share only an original that still exists': together(movesToAnyBlob, slowMoves),
+  'share only an original that still exists': together(movesToAnyBlob, comparesNoTargets, slowMoves),
 } satisfies Readonly<Record<string, Mutation>>;

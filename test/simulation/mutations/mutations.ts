@@ -275,7 +275,10 @@ export const mutations = {
   },
   'keep moved data for the index backup': {
     namespace: (namespace) => {
-      namespace.kept.leave = async (change, content, extent) => deleteExtentRow(change, content, extent);
+      namespace.kept.leave = async (change, content, extent) => {
+        deleteExtentRow(change, content, extent);
+        return true;
+      };
       return namespace;
     },
   },

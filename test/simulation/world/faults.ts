@@ -408,7 +408,11 @@ export class Faults {
     if (this.#world.membership.members.find(({ number }) => number === disk)?.role !== 'data') return undefined;
     if (this.#empty.has(medium)) return undefined;
     this.#world.machine.vanish(medium);
-    this.#forget(disk);
+    // A replacement in the same directory is the same medium under another number.
+    const directory = this.#world.directory(disk);
+    for (const { number } of this.#world.membership.members) {
+      if (this.#world.directory(number) === directory) this.#forget(number);
+    }
     return 'dies';
   }
 

@@ -32,6 +32,7 @@ import type { Mutation } from '../mutations/mutation.js';
 import { has, SimulatedReplicas, SimulatedWorking, type ReplicaState, type Rows } from './replicas.js';
 import { difference, Trace } from './trace.js';
 import { expect, Violation } from '../violation.js';
+import { HarmWatch } from '../harm-watch.js';
 import { Watch } from '../watch.js';
 import { ContentChanges } from './content-changes.js';
 import { Duplicates, observeDedup } from './duplicates.js';
@@ -56,7 +57,7 @@ export class World {
   readonly trace = new Trace();
   readonly machine: SimulatedMachine;
   readonly replicas = new SimulatedReplicas();
-  readonly watch = new Watch();
+  readonly watch = new Watch(new HarmWatch(this));
   readonly contentChanges = new ContentChanges();
   readonly random: Random;
   readonly keys: PoolKeys | undefined;
@@ -241,6 +242,7 @@ export class World {
       },
     }).then((pool) => {
       process.pool = pool;
+      if (!process.fenced) this.watch.harm.opened(pool);
       observeDedup(pool, (what, times) => this.count(what, times));
       if (!process.fenced) this.#follow(pool.diskSet.membership);
       return pool;
@@ -417,6 +419,7 @@ export class World {
           if (process.fenced) return;
           this.trace.append(entry);
           this.contentChanges.appended(entry);
+          this.watch.harm.appended(entry, this.trace.rows(entry.point.position - 1));
           this.watch.appended(entry, process, () => this.trace.rows(entry.point.position));
         });
       },

@@ -1,5 +1,5 @@
 /** Keeps a guide's commands from racing with the first run of a scheduled backup, which starts by itself. */
-import type { CopiesReport } from '../../../src/copies/backup/backup-report.js';
+import type { CopiesReport } from '../../../src/copies/backup/common/backup-report.js';
 import { until, type TestPool } from '../pool.js';
 
 export async function untilBackedUp(pool: TestPool, name: string): Promise<void> {

@@ -23,11 +23,13 @@ import {
   EventStore,
   readEventState,
   type EventState,
+  type NewEvent,
 } from '../events/event-store.js';
+import { withFilling } from '../events/filling.js';
 import { HardwareWatch } from '../events/hardware-watch.js';
 import { hardwareOf, withHardware } from '../events/hardware.js';
 import { skipEarlierJobs } from '../events/job-events.js';
-import { STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
+import { SETTLE_MS, STATUS_INTERVAL_MS, WATCH_INTERVAL_MS } from '../events/limits.js';
 import { readSmartTypes, storeSmartType } from '../events/smart-types.js';
 import { DAEMON_TROUBLE, EventTracker, type DamageCounts } from '../events/tracker.js';
 import { deliveryReport, Dispatcher, failureNotes, recordTest } from './dispatcher.js';
@@ -192,6 +194,15 @@ export class EventService {
     await parts.store.save();
   }
 
+  /** Records an event that no status shows. It is delivered with the next status, within seconds. */
+  record(event: NewEvent): void {
+    if (this.#parts === undefined || this.#stopped !== undefined) return;
+    const { store } = this.#parts;
+    addEvent(store.state, systemClock.now().seconds, event);
+    void store.save();
+    this.#statusAtMs = Math.min(this.#statusAtMs, systemClock.monotonicMs() + SETTLE_MS);
+  }
+
   /** Adds the disks' devices to a status, and notes on what the operator may otherwise miss. */
   annotate(status: StatusReport): StatusReport {
     if (this.#parts === undefined) return status;
@@ -205,7 +216,8 @@ export class EventService {
         : [`The alert receivers cannot be read: ${dispatcher.failure.message}.`]),
       ...(store.failure === undefined ? [] : [`The event history cannot be saved: ${store.failure.message}.`]),
     ];
-    return { ...status, disks, messages: [...status.messages, ...notes] };
+    const annotated = { ...status, disks, messages: [...status.messages, ...notes] };
+    return withFilling(annotated, store.state, systemClock.now().seconds);
   }
 
   /** Stores a disk's device type, and resolves with what the device answers with it. @throws OperatingError */

@@ -3,8 +3,8 @@
  * of Node.
  */
 import { formatBytes, formatDuration } from '../../../base/values/readable.js';
-import type { BackupReport, MirrorReport, TransferProgress } from '../../../copies/backup/backup-report.js';
-import { damageRemedy, damageText, massChangeText } from '../../../copies/backup/damage-text.js';
+import type { BackupReport, MirrorReport, TransferProgress } from '../../../copies/backup/common/backup-report.js';
+import { damageRemedy, damageText, massChangeText, vanishedText } from '../../../copies/backup/common/damage-text.js';
 
 /** Gives only the larger units, as in "2 h" or "1 d 3 h". */
 export function spanText(seconds: number): string {
@@ -74,6 +74,7 @@ export function riskText({ name, risks = [] }: BackupReport, isCertain: boolean)
 export function backupWarnings(backup: BackupReport, pool: string): string[] {
   return [
     massChangeText(backup, pool),
+    vanishedText(backup, pool),
     damagedText(backup, pool),
     riskText(backup, true),
     riskText(backup, false),

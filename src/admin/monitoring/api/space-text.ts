@@ -3,6 +3,9 @@ import { formatBytes } from '../../../base/values/readable.js';
 import type { CompactResult } from '../../../engine/durability/space/compact.js';
 import type { SpaceReport } from './space-report.js';
 
+/** Space is low below this share of the usable space. */
+export const SPACE_LOW_SHARE = 0.1;
+
 export function spaceText(
   usedBytes: number,
   known: { readonly free_bytes: number; readonly usable_bytes: number } | undefined,

@@ -9,7 +9,7 @@ import type { DiskState } from '../../../data/disk/disk-set.js';
 import type { MemberState } from '../../../data/disk/identity/membership.js';
 import { PRIORITIES } from '../../../engine/durability/jobs/priority.js';
 import type { Job } from '../../../engine/durability/jobs/progress.js';
-import { backupReportSchema, mirrorReportSchema } from '../../../copies/backup/backup-report.js';
+import { backupReportSchema, fillingSchema, mirrorReportSchema } from '../../../copies/backup/common/backup-report.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { type PlannedOutages, TAKEN_OFFLINE } from '../../../pool/members/planned-outages.js';
 import { targetReportSchema } from '../../../copies/targets/target-report.js';
@@ -59,6 +59,7 @@ export const problemCodeSchema = v.picklist([
   'pool-full',
   'state-folder',
   'blobs-lost',
+  'blobs-unreadable',
   'blobs-endangered',
   'index-damaged',
   'scrub-damage',
@@ -266,12 +267,40 @@ export const scheduleReportSchema = about(
   v.object(v.entriesFromList(PERIODS, count)),
 );
 
+const amount = (meaning: string) =>
+  about(`${meaning}: a share such as "20%", a size such as "512MiB", or "none".`, text);
+
+export const budgetSchema = v.object({
+  max_history: amount('The most space that snapshots may take'),
+  min_free: amount('The free space below which scheduled snapshots give way'),
+  rewrite_guard: about('The state before a sudden rewrite of most data does not give way for 14 days.', flag),
+});
+
+export const budgetChangeSchema = about(
+  'The parts of the budget to change. A new schedule gets a default for those that are not given.',
+  v.optional(v.partial(v.strictObject(budgetSchema.entries))),
+);
+
+const budgetStatusSchema = v.object({
+  ...budgetSchema.entries,
+  max_history_bytes: v.nullable(count),
+  min_free_bytes: v.nullable(count),
+  history_bytes: about('The space that counts against the limit.', count),
+  state: about(
+    '`near`: snapshots will soon give way, or have within a day. `exceeded`: the budget cannot be met.',
+    v.picklist(['within', 'near', 'exceeded']),
+  ),
+  guarded: about('The snapshots that are known to stay because of a sudden rewrite.', v.array(text)),
+});
+export type BudgetStatus = Infer<typeof budgetStatusSchema>;
+
 /** The part of the status that concerns snapshots. */
 export const snapshotsStatusSchema = v.object({
   count,
   bytes: about("The file data that only snapshots hold. It is not part of the pool's `used_bytes`.", count),
   deleting: about('The deleted snapshots whose data is still being freed.', count),
   schedule: about('Null if there is none, or if it cannot be read.', v.nullable(scheduleReportSchema)),
+  budget: about('Null if the schedule has none, or if it cannot be read.', v.nullish(budgetStatusSchema)),
 });
 export type SnapshotsStatus = Infer<typeof snapshotsStatusSchema>;
 
@@ -328,6 +357,7 @@ export const statusReportSchema = v.object({
     count,
   ),
   space: about('Divides the usable space. Null while the pool is closed.', v.nullish(spaceReportSchema)),
+  filling: about('It is present while the growth of its use will soon fill the pool.', v.optional(fillingSchema)),
   compression: about('Null while the pool is closed.', v.nullish(compressionReportSchema)),
   dedup: about('Null while the pool is closed.', v.nullish(dedupReportSchema)),
   endangered_blobs: count,

@@ -94,13 +94,18 @@ export class AuditLog implements RequestAudit {
     return this.admin.record(this.admin.begin(caller, operation, details), outcome);
   }
 
+  /** Records an administrative action that the daemon has taken by itself. */
+  recordOwn(operation: string, details: Readonly<Record<string, unknown>>): void {
+    void this.admin.record(this.admin.begin(this.#self, operation, details), 'ok');
+  }
+
   /**
    * Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be
    * missing.
    */
   recordStart(details: Readonly<Record<string, unknown>>): void {
     this.#started = true;
-    void this.admin.record(this.admin.begin(this.#self, 'daemon-start', details), 'ok');
+    this.recordOwn('daemon-start', details);
   }
 
   /** @throws OperatingError if a file cannot be read */

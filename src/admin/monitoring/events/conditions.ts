@@ -6,9 +6,12 @@
 import { DAY_SECONDS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { massChangeText } from '../../../copies/backup/damage-text.js';
+import type { BackupReport } from '../../../copies/backup/common/backup-report.js';
+import { allChanges, massChangeText, vanishedText } from '../../../copies/backup/common/damage-text.js';
+import { budgetWarning } from '../api/budget-text.js';
 import { damagedText, overdueText, riskText } from '../api/copies-text.js';
 import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
+import { SPACE_LOW_SHARE } from '../api/space-text.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
 import { behindText, refusedText } from '../api/targets-text.js';
 import type { ClusterProblem } from '../api/whole-cluster.js';
@@ -16,7 +19,7 @@ import { diskName, isAboutDisk } from '../health/verdict.js';
 import { conceal } from '../../../pool/process/concealed-log.js';
 import type { EventState, NewEvent } from './event-store.js';
 import { hardwareText } from './hardware.js';
-import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE, SPACE_LOW_SHARE } from './limits.js';
+import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE } from './limits.js';
 
 export interface Condition extends NewEvent {
   /** How long it must last before it is reported. */
@@ -35,6 +38,7 @@ const REBUILD_KINDS = new Map<string | undefined, string>([
   ['rebuilt', 'disk-rebuilt'],
 ]);
 const SHORTAGES: readonly ProblemCode[] = ['disk-full', 'no-inodes'];
+const UNMEASURED: readonly ProblemCode[] = ['too-few-disks', 'disk-unresponsive', 'disk-read-only'];
 const PASSING: readonly ProblemCode[] = ['voter', 'service'];
 /** These quote an error, which may name a file. */
 const QUOTING: readonly ProblemCode[] = ['service', 'scrub-damage', 'sync-failed', 'read-only', 's3', 'audit'];
@@ -141,10 +145,18 @@ function spaceText({ free_bytes: free, usable_bytes: usable }: StatusReport): st
   return `${formatBytes(free)} of ${formatBytes(usable)} is free`;
 }
 
+/** Whether all disks count in the figures of the space. */
+function areDisksMeasured(status: StatusReport): boolean {
+  const hasGap = status.problems.some(({ code }) => UNMEASURED.includes(code));
+  return status.usable_bytes > 0 && !hasGap && !hasOutage(status);
+}
+
+export const isSpaceMeasured = (status: StatusReport): boolean =>
+  areDisksMeasured(status) && status.space_unknown !== true;
+
 function addSpace(found: Conditions, status: StatusReport, state: EventState): void {
   const share = 'space' in state.troubles ? SPACE_ENOUGH_SHARE : SPACE_LOW_SHARE;
   const refuses = status.problems.some(({ code }) => code === 'too-few-disks');
-  const unmeasured = status.problems.some(({ code }) => code === 'disk-unresponsive' || code === 'disk-read-only');
   const message = `Space is running low: ${spaceText(status)}. Delete files, or run "ostraka disk add".`;
   if (
     status.usable_bytes > 0 &&
@@ -159,8 +171,19 @@ function addSpace(found: Conditions, status: StatusReport, state: EventState): v
       message,
       settleMs: hasOutage(status) ? SLOW_SETTLE_MS : SETTLE_MS,
     });
-  } else if (status.usable_bytes === 0 || refuses || unmeasured || hasOutage(status)) {
+  } else if (!areDisksMeasured(status)) {
     found.set('space', 'unknown');
+  }
+}
+
+function addBudget(found: Conditions, status: StatusReport): void {
+  const message = budgetWarning(status);
+  // A daemon that was started for one command runs no rounds, and the loss of a disk lowers the free space.
+  if (status.work !== null || !status.snapshots || hasOutage(status)) {
+    found.set('budget', 'unknown');
+  } else if (message !== undefined) {
+    const kind = status.snapshots.budget?.state === 'exceeded' ? 'history-over-budget' : 'history-near-budget';
+    found.set('budget', { kind, severity: 'warning', message, settleMs: SETTLE_MS });
   }
 }
 
@@ -183,9 +206,26 @@ const BACKUP_TROUBLES = new Map([
   ['backup-failed', 'has made a good copy again'],
   ['backup-damaged', 'is no longer damaged'],
   ['backup-mass-change', 'lets its points expire again'],
+  ['backup-points-vanished', 'has had the loss of its points confirmed'],
   ['backup-at-risk', 'is no longer known to be at risk'],
+  ['backup-filling', 'no longer grows fast enough to fill its destination soon'],
 ]);
 const MIRROR_FAILED = 'replica-failed';
+
+/** Each run that finds a change gets an alert of its own. That of an encrypted pool names no folder (I13). */
+function addMassChanges(found: Conditions, { pool, encrypted }: StatusReport, backup: BackupReport): void {
+  const { name } = backup;
+  const kind = 'backup-mass-change';
+  const changes = allChanges(backup.mass_change).map((each) =>
+    encrypted === true ? { ...each, folder: undefined } : each,
+  );
+  for (const at of new Set(changes.map((change) => change.at))) {
+    const [first, ...further] = changes.filter((change) => change.at === at);
+    const message = first && massChangeText({ name, mass_change: { ...first, further } }, pool);
+    const key = at === backup.mass_change?.at ? `${kind}:${name}` : `${kind}:${name}:${at}`;
+    if (message !== undefined) found.set(key, { kind, severity: 'warning', message, settleMs: 0 });
+  }
+}
 
 function addCopies(found: Conditions, status: StatusReport, state: EventState, now: number): void {
   const { backups, replicas } = status;
@@ -202,7 +242,8 @@ function addCopies(found: Conditions, status: StatusReport, state: EventState, n
     const warn = (kind: string, message: string | undefined, settleMs = SLOW_SETTLE_MS): unknown =>
       message && found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs });
     warn('backup-damaged', damagedText(backup, status.pool), 0);
-    warn('backup-mass-change', massChangeText(backup, status.pool), 0);
+    addMassChanges(found, status, backup);
+    warn('backup-points-vanished', vanishedText(backup, status.pool), 0);
     warn('backup-at-risk', riskText(backup, true), 0);
     if (overdue) {
       warn('backup-overdue', overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
@@ -254,6 +295,7 @@ export function conditionsOf(status: StatusReport, state: EventState, now: numbe
   }
   addPool(found, status);
   addSpace(found, status, state);
+  addBudget(found, status);
   addScrub(found, status, state, now);
   addCopies(found, status, state, now);
   addTargets(found, status, state);
@@ -294,10 +336,14 @@ export function endingOf(
       message: [`${diskName(disk)} is back online.`, ...deviceSentence(disk), health].join(' '),
     };
   }
+  if (topic === 'space-filling') {
+    return { kind: 'resolved', message: `The pool's growth is no cause for alarm any more: ${spaceText(status)}.` };
+  }
   if (topic === 'damage') {
     return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
   }
   if (topic === 'space') return { kind: 'resolved', message: `There is enough space again: ${spaceText(status)}.` };
+  if (topic === 'budget') return { kind: 'resolved', message: 'History is no longer near a budget.' };
   if (topic === 'scrub') return { kind: 'resolved', message: 'No scrub is overdue any more.' };
   return { kind: 'resolved', message: `${health} This problem is over: ${trouble.message}` };
 }

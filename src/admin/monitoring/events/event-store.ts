@@ -61,6 +61,8 @@ const stateSchema = v.object({
   jobs: v.record(v.string(), v.object({ startedAt: time, finishedAt: time })),
   /** By disk id. `identity` tells whether the device is still the same one. */
   hardware: v.record(v.string(), v.object({ identity: v.string(), ...diskHardwareSchema.entries })),
+  /** The daily use of the pool and of its backups' destinations (filling.ts). Earlier releases have not kept it. */
+  use: v.optional(v.record(v.string(), v.array(v.object({ day: count, bytes: v.number() }))), () => ({})),
   /** By receiver. It has had all events up to the id `after`. */
   deliveries: v.record(
     v.string(),
@@ -91,7 +93,7 @@ export function eventFile(folders: Folders, pool: PoolIdentity): string {
 }
 
 export function emptyState(since: number): EventState {
-  const tables = { events: [], troubles: {}, jobs: {}, hardware: {}, deliveries: {} };
+  const tables = { events: [], troubles: {}, jobs: {}, hardware: {}, use: {}, deliveries: {} };
   return { version: 1, since, running: false, health: 'unknown', scrubbedAt: null, ...tables };
 }
 

@@ -19,9 +19,29 @@ export const SLOW_SETTLE_MS = 60_000;
 export const CLEAR_MS = 2000;
 export const CLEAR_MS_MAX = 15 * 60_000;
 
-/** Space is low below the first share of the usable space, and stays low until the second is free. */
-export const SPACE_LOW_SHARE = 0.1;
+/** Space that was low stays so until this share of the usable space is free. */
 export const SPACE_ENOUGH_SHARE = 0.15;
+
+/**
+ * Growth is measured over days, weeks and months, because it may come in bursts. The longer it has lasted, the further
+ * ahead it is trusted.
+ */
+export const GROWTH_SCALES = [
+  { spanDays: 1, warnedDays: 7 },
+  { spanDays: 7, warnedDays: 30 },
+  { spanDays: 31, warnedDays: 60 },
+] as const;
+/** One large copy may touch two spans. */
+export const GROWTH_SPANS = 3;
+/** Growth is the rise of the peak of this many days, so that a monthly clean-up is no part of it. */
+export const GROWTH_PEAK_DAYS = 31;
+/** A new pool or backup gets this long for its first copy. */
+export const GROWTH_FIRST_DAYS = 14;
+/** A change below this share of the free space is not recorded. The slowest growth that matters is 1.7 % a day. */
+export const GROWTH_STEP_SHARE = 0.002;
+/** A warning lasts while the forecast is within this multiple of its limit, by the peak of this many days. */
+export const GROWTH_WARNED_FACTOR = 1.5;
+export const GROWTH_CLEAR_DAYS = 2;
 
 /** A monthly scrub may start late and take days. */
 export const SCRUB_OVERDUE_SECONDS = 40 * DAY_SECONDS;

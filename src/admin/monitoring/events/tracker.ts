@@ -11,6 +11,7 @@ import type { StatusReport } from '../api/status-report.js';
 import { diskName } from '../health/verdict.js';
 import { conditionsOf, endingOf, hasOutage, isScrubbing, type Condition, type Conditions } from './conditions.js';
 import { addEvent, closeTrouble, isReported, openTrouble, type EventState } from './event-store.js';
+import { fillingConditions, recordUse } from './filling.js';
 import { JOB_TROUBLE, recordJobs } from './job-events.js';
 import { CLEAR_MS, CLEAR_MS_MAX, SETTLE_MS } from './limits.js';
 
@@ -50,7 +51,9 @@ export class EventTracker {
     const before = state.health;
     state.health = status.health;
     recordJobs(state, now, status);
-    const conditions = new Map([...conditionsOf(status, state, now), ...ofCluster]);
+    recordUse(state, status, now);
+    const filling = fillingConditions(status, state, now);
+    const conditions = new Map([...conditionsOf(status, state, now), ...filling, ...ofCluster]);
     this.#addDamage(conditions, status, damage, last);
     const due = new Map<string, number>();
     const hasLasted = (change: string, waitMs: number): boolean => {

@@ -2,9 +2,7 @@
  * Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { within } from '../../../base/async/waiting.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
-import type { Location } from '../../../base/data/location.js';
 import type { FullScrubResult } from '../../../engine/durability/metadata/full-scrub.js';
 import { describeLeft } from '../../../engine/durability/metadata/report.js';
 import { inconsistentText } from '../../../engine/durability/survey/parity.js';
@@ -12,45 +10,14 @@ import type { JobRun } from '../../../engine/durability/jobs/progress.js';
 import { locationIn } from '../../../engine/durability/survey/rows.js';
 import { endangeredRows } from '../../../engine/durability/survey/survey.js';
 import { blobKey } from '../../../metadata/index/schema/tables.js';
-import { lostBorrowed } from '../../../engine/namespace/content/known-losses.js';
 import type { MetadataStore } from '../../../engine/namespace/transactions/metadata-store.js';
 import type { CheckResult } from '../../../pool/jobs/check-job.js';
-import type { Storage } from '../../../data/storage/api/storage.js';
-import { ENDANGERED_LOOKUPS_MAX, LOSS_EXAMINATION_MS } from '../limits.js';
+import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
 
 export interface DamagedBlobs {
   readonly endangered: number;
-  /**
-   * The endangered blobs that lack more shards than their code has parity and cannot be read, and the borrowed blobs
-   * that are marked as lost.
-   */
-  readonly lost: number;
   /** For each class with endangered blobs, how many more shards the worst of them can lose. */
   readonly spare: ReadonlyMap<number, number>;
-}
-
-/** Counts the lost blobs among those with more than m bad shards, whose damage may lie in different frames. */
-class LossCount {
-  lost = 0;
-  readonly #endMs: number;
-
-  constructor(
-    private readonly storage: Pick<Storage, 'isReadable'>,
-    private readonly clock: Clock,
-  ) {
-    this.#endMs = clock.monotonicMs() + LOSS_EXAMINATION_MS;
-  }
-
-  /**
-   * A blob for which no time is left counts as lost only beside one that is. Storage remembers its answers, so the next
-   * report gets further.
-   */
-  async add(location: Location): Promise<void> {
-    const leftMs = this.#endMs - this.clock.monotonicMs();
-    const isReadable = leftMs > 0 ? await within(this.clock, leftMs, this.storage.isReadable(location)) : undefined;
-    const isLost = isReadable === undefined ? this.lost > 0 : !isReadable;
-    if (isLost) this.lost++;
-  }
 }
 
 /**
@@ -59,16 +26,14 @@ class LossCount {
  */
 export async function countDamagedBlobs(
   store: MetadataStore,
-  storage: Pick<Storage, 'isReadable'>,
   clock: Clock,
   unavailable: ReadonlySet<DiskNumber>,
 ): Promise<DamagedBlobs> {
   const { index, classes, features } = store;
-  const count = { endangered: 0, lost: (await lostBorrowed(index, clock)).length, spare: new Map<number, number>() };
+  const count = { endangered: 0, spare: new Map<number, number>() };
   const standard = { storageClass: 0, m: classes.get().m };
   const parityMin = Math.min(...classes.all().map(({ m }) => m));
   const mostBad = { seen: 0 };
-  const losses = new LossCount(storage, clock);
   let looked = 0;
   for await (const rows of endangeredRows(index, clock)) {
     count.endangered += rows.length;
@@ -79,18 +44,16 @@ export async function countDamagedBlobs(
       }
       mostBad.seen = Math.max(mostBad.seen, bad.length);
       const needsPlaces = unavailable.size > 0 && looked++ < ENDANGERED_LOOKUPS_MAX;
-      const value = isMixed || needsPlaces || bad.length > standard.m ? await index.get(blobKey(blob)) : undefined;
+      const value = isMixed || needsPlaces ? await index.get(blobKey(blob)) : undefined;
       const location = value && locationIn(value);
       const { storageClass, m } = location ?? standard;
       const unreachable =
         location?.shards.filter(({ disk }, shard) => unavailable.has(disk) && !bad.includes(shard)).length ?? 0;
       const { number } = classes.get(storageClass);
-      if (bad.length > m && location === undefined) count.lost++;
-      else if (bad.length > m && location !== undefined) await losses.add(location);
       count.spare.set(number, Math.min(m - bad.length - unreachable, count.spare.get(number) ?? Infinity));
     }
   }
-  return { ...count, lost: count.lost + losses.lost };
+  return count;
 }
 
 /**

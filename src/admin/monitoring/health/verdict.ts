@@ -15,9 +15,11 @@ import type {
   TroubleReport,
   VoterReport,
 } from '../api/status-report.js';
+import { whileOfflineText } from '../../../base/values/disk-text.js';
 import { droppedText } from '../api/targets-text.js';
 import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';
 import type { FileSystemState } from './probe.js';
+import type { UnreadableCount } from './unreadable-count.js';
 
 export interface DiskFacts {
   readonly report: Pick<
@@ -54,9 +56,10 @@ export interface OpenPoolFacts {
   readonly freeBytes: number;
   /** The file data that only snapshots hold. */
   readonly snapshotBytes?: number | undefined;
+  /** See `SpaceFigures.withheldBytes`. */
+  readonly withheldBytes?: number | undefined;
   readonly endangeredBlobs: number;
-  /** The endangered blobs that have too few shards to be read. */
-  readonly lostBlobs: number;
+  readonly unreadable: Readonly<UnreadableCount>;
   readonly damagedRows: number;
   /** The damage that the last scrub could not repair, in words. */
   readonly scrubDamage: string | undefined;
@@ -258,7 +261,7 @@ function* codeProblems({ disks, weakest, code: { k, m } }: HealthFacts): Generat
 
 function* diskProblems({ disks, open }: HealthFacts): Generator<HealthProblem> {
   const outlook =
-    (open?.lostBlobs ?? 0) > 0
+    (open?.unreadable.lostBlobs ?? 0) + (open?.unreadable.waitingBlobs ?? 0) > 0
       ? 'If it works again, "ostraka disk drain" copies the shards from it that cannot be rebuilt'
       : 'It leaves the pool soon after heal has rebuilt its shards';
   for (const disk of disks) {
@@ -340,7 +343,13 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
     exhausted.add(disk);
   }
   const held = open?.snapshotBytes ?? 0;
-  const snapshots = held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka snapshot list"`;
+  const snapshots = held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka du"`;
+  const withheldBytes = open?.withheldBytes ?? 0;
+  const withheld =
+    withheldBytes < POOL_FREE_BYTES_MIN
+      ? ''
+      : `. Up to ${formatBytes(withheldBytes)} of unused space cannot be reclaimed while disks are missing, because ` +
+        'that would take redundancy from old data. Bring the disks back, or replace them';
   const whole = {
     title: undefined,
     code,
@@ -366,7 +375,7 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
       yield problem(
         'pool-full',
         'failing',
-        `The pool is full${under}. Delete files, or run "ostraka disk add"${snapshots}${fullestOf(targets)}`,
+        `The pool is full${under}. Delete files, or run "ostraka disk add"${withheld}${snapshots}${fullestOf(targets)}`,
       );
     }
   }
@@ -385,15 +394,27 @@ function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts
   }
 }
 
-function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
-  const { lostBlobs, endangeredBlobs, damagedRows, scrubDamage, checkFindings, troubles } = open;
+function* unreadableProblems({ unreadable, readOnlyReason }: OpenPoolFacts): Generator<HealthProblem> {
+  const { lostBlobs, waitingBlobs, awaitedDisks, isPartial } = unreadable;
+  const atLeast = isPartial ? 'At least ' : '';
+  const list = '"ostraka lost list" names the files';
   if (lostBlobs > 0) {
-    yield problem(
-      'blobs-lost',
-      'failing',
-      `${plural(lostBlobs, 'blob has', 'blobs have')} too few intact shards to be read`,
-    );
+    const blobs = plural(lostBlobs, 'blob has', 'blobs have');
+    yield problem('blobs-lost', 'failing', `${atLeast}${blobs} too few intact shards to be read. ${list}`);
   }
+  if (waitingBlobs > 0) {
+    const fact = `${atLeast}${plural(waitingBlobs, 'blob')} cannot be read ${whileOfflineText([...awaitedDisks])}`;
+    const copies =
+      readOnlyReason === undefined
+        ? 'The pool keeps all old copies that may help'
+        : 'Old copies on a disk that has returned are used only when the pool is writable again, or recovered';
+    yield problem('blobs-unreadable', 'failing', `${fact}. ${copies}. ${list}`);
+  }
+}
+
+function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
+  const { endangeredBlobs, damagedRows, scrubDamage, checkFindings, troubles } = open;
+  yield* unreadableProblems(open);
   if (endangeredBlobs > 0) {
     const blobs = plural(endangeredBlobs, 'blob has', 'blobs have');
     yield problem(

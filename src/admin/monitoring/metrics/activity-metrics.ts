@@ -15,12 +15,16 @@ function progressOf({ state, doneBytes, totalBytes, doneItems, totalItems }: Job
   return totalItems > 0 ? Math.min(1, doneItems / totalItems) : 0;
 }
 
-function addJobs(scrape: Scrape, { pool: { jobs } }: MetricsSources): void {
+function addJobs(scrape: Scrape, { pool: { jobs, backups } }: MetricsSources): void {
   const all = jobs.all();
   const perJob = (value: (job: Job) => Series[1]): Series[] => all.map((job) => [{ kind: job.kind }, value(job)]);
   const states = all.flatMap(({ kind, state }) => stateSet('state', JOB_STATES, state, { kind }));
   const left = perJob(({ secondsLeft }) => secondsLeft);
-  const succeeded = perJob(({ kind }) => jobs.history(kind).find(({ outcome }) => outcome === 'done')?.finishedAt ?? 0);
+  const succeeded = perJob(({ kind }) => {
+    const finishedAt = jobs.history(kind).find(({ outcome }) => outcome === 'done')?.finishedAt ?? 0;
+    // An index backup that still equals the index is as good as a new one.
+    return kind === 'snapshot' ? Math.max(finishedAt, backups.unchanged?.seconds ?? 0) : finishedAt;
+  });
   scrape.gauge('job_state', 'The current state of a job has the value 1.', states);
   scrape.gauge('job_progress_ratio', 'The finished share of the current or last run of a job.', perJob(progressOf));
   scrape.gauge('job_remaining_seconds', 'The estimated time until a job ends.', left);

@@ -15,7 +15,7 @@ export interface FrontEndSources {
 
 export interface MetricsSources extends FrontEndSources {
   readonly name: string;
-  readonly pool: Pick<Pool, 'jobs' | 'traffic' | 'diskSet' | 'namespace'>;
+  readonly pool: Pick<Pool, 'jobs' | 'backups' | 'traffic' | 'diskSet' | 'namespace'>;
   /** It probes the disks, and so may be slow. */
   readonly status: () => Promise<StatusReport>;
 }

@@ -1,6 +1,7 @@
 /** The metrics that come from a status report: problems, redundancy, space, copies and the state of each disk. */
-import type { BackupReport } from '../../../copies/backup/backup-report.js';
-import { isAtRisk } from '../../../copies/backup/damage-text.js';
+import { DAY_SECONDS } from '../../../base/limits.js';
+import type { BackupReport } from '../../../copies/backup/common/backup-report.js';
+import { isAtRisk } from '../../../copies/backup/common/damage-text.js';
 import type { QuotaFigures } from '../api/quota-share.js';
 import type { TargetReport } from '../../../copies/targets/target-report.js';
 import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
@@ -33,6 +34,7 @@ const ALL_PROBLEM_CODES: Readonly<Record<ProblemCode, 0>> = {
   'pool-full': 0,
   'state-folder': 0,
   'blobs-lost': 0,
+  'blobs-unreadable': 0,
   'blobs-endangered': 0,
   'index-damaged': 0,
   'scrub-damage': 0,
@@ -73,11 +75,15 @@ function addRedundancy(scrape: Scrape, status: StatusReport): void {
   );
 }
 
+const secondsLeft = ({ filling }: Pick<StatusReport, 'filling'>): number | undefined =>
+  filling && filling.days_left * DAY_SECONDS;
+
 function addSpace(scrape: Scrape, status: StatusReport): void {
   const isKnown = status.space_unknown !== true;
   scrape.gauge('usable_bytes', 'The total space for data, after redundancy.', isKnown ? status.usable_bytes : null);
   scrape.gauge('used_bytes', 'The size of the stored data, before redundancy.', status.used_bytes);
   scrape.gauge('free_bytes', 'The space for more data, after redundancy.', isKnown ? status.free_bytes : null);
+  scrape.gauge('full_in_seconds', 'The time until growth fills the pool, if that is soon.', secondsLeft(status));
   const uses = ['live', 'history', 'reclaimable', 'free', 'other'] as const;
   const knownUses = uses.filter((use) => isKnown || (use !== 'free' && use !== 'other'));
   const perUse = knownUses.map((use): Series => [{ use }, status.space?.[`${use}_bytes`] ?? null]);
@@ -174,8 +180,8 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   scrape.gauge('backups', 'The number of backups that are defined.', backups?.length);
   perBackup(
     'last_good_timestamp_seconds',
-    'The time of the state in the last good copy, or 0.',
-    (each) => each.last_good?.at ?? 0,
+    'The latest time at which the pool had the state of the last good copy, or 0.',
+    (each) => each.unchanged_at ?? each.last_good?.at ?? 0,
   );
   perBackup('last_sent_bytes', 'What the last good run has sent.', (each) => each.last_good?.sent_bytes);
   perBackup('interval_seconds', 'The time between the scheduled runs of a backup.', (each) => each.every_seconds);
@@ -183,7 +189,13 @@ function addCopies(scrape: Scrape, { backups, replicas }: StatusReport): void {
   perBackup('failed', 'Whether the last run or check of a backup has failed.', (each) => each.last_failure !== null);
   perBackup('damaged', 'Whether a backup has damage that is not repaired.', (each) => !!each.damage);
   perBackup('mass_change', 'Whether a change of most files waits for confirmation.', (each) => !!each.mass_change);
+  perBackup(
+    'vanished_points',
+    'The points that something else has removed, until that is confirmed.',
+    (each) => each.vanished_points?.count ?? 0,
+  );
   perBackup('free_bytes', 'The free space of the destination after the last run.', (each) => each.free_space?.bytes);
+  perBackup('full_in_seconds', 'The time until growth fills the destination, if that is soon.', secondsLeft);
   perBackup('at_risk', "Whether a setting of a backup's bucket will harm it.", isAtRisk);
   perBackup(
     'verified_timestamp_seconds',

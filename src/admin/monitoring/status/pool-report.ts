@@ -12,7 +12,7 @@ import { lateness } from '../../../engine/durability/scrub/deadline.js';
 import type { HealResult } from '../../../engine/durability/repair/heal.js';
 import { keepsUnknown } from '../../../engine/durability/space/orphans.js';
 import { diskLevel } from '../../../engine/durability/survey/survey.js';
-import type { CopiesReport, CopiesReporter } from '../../../copies/backup/backup-report.js';
+import type { CopiesReport, CopiesReporter } from '../../../copies/backup/common/backup-report.js';
 import { PRIVATE_FILES_SETTING, WEBSITE_SETTING } from '../../../engine/namespace/api/access-settings.js';
 import type { CountedContents } from '../../../pool/jobs/disk-contents.js';
 import { activePeriods } from '../../../pool/jobs/snapshot-schedule.js';
@@ -39,9 +39,11 @@ import {
   withOutage,
 } from '../api/status-report.js';
 import { targetNotes } from '../api/targets-text.js';
+import { countUnreadable } from '../health/unreadable-count.js';
 import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
 import { deriveHealth, type DiskFacts, type OpenPoolFacts, isLost, isMissing } from '../health/verdict.js';
+import { reportBudget } from './budget-status.js';
 import { reportClasses } from './class-status.js';
 import { type Evidence, SYSTEM_DISK } from './pool-survival.js';
 import { reportQuotas } from './quota-usage.js';
@@ -91,13 +93,10 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const damaged = await countDamagedBlobs(
-    pool.namespace.metadataStore,
-    pool.storage,
-    systemClock,
-    unavailableDisks(probed),
-  );
-  const { endangered, lost } = damaged;
+  const unavailable = unavailableDisks(probed);
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, unavailable);
+  const unreadable = await countUnreadable(pool.namespace.unreadable, systemClock, counted, unavailable);
+  const { endangered } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
   const measured = probed.map((each) => examine(each, endangered > 0, counted, emptied));
@@ -109,8 +108,6 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { ...(await placesOf(pool, examined)), counted, damaged }, disks);
   const { copies, troubles } = await copiesAndTroubles(options);
-  // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
-  const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
   const { health, problems } = deriveHealth({
     code: membership,
     ...classes.facts,
@@ -127,7 +124,8 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
       freeBytes: capacity.availableBytes,
       snapshotBytes: options.snapshots?.bytes,
       endangeredBlobs: endangered,
-      lostBlobs: Math.max(lost, (lastHeal?.result as HealResult | undefined)?.unreadableBlobs ?? 0),
+      unreadable,
+      withheldBytes: capacity.withheldBytes,
       damagedRows: counted?.damagedRows ?? 0,
       scrubDamage: scrubDamage(jobs.history('scrub')),
       checkFindings: unresolvedFindings(jobs.history('check'), jobs.history('scrub')),
@@ -140,7 +138,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     ...notes(options, emptied, keptUnknown),
     ...(await secretNotes(pool, examined, warnings.length > 0)),
   ];
-  remarks.push(...(await loanNotes(pool, lost)), ...restoreNotes(pool));
+  remarks.push(...(await loanNotes(pool, unreadable.lostBlobs)), ...restoreNotes(pool));
   let running: 'mounted' | 'served' | undefined;
   if (mountpoint !== undefined) running = 'mounted';
   else if (options.served === true) running = 'served';
@@ -540,6 +538,7 @@ export async function reportSnapshots(
     bytes: snapshots.savedBytes,
     deleting: snapshots.deleting,
     schedule: isSet ? schedule : null,
+    budget: isSet ? await reportBudget(scheduler) : null,
   };
 }
 

@@ -13,6 +13,7 @@ import { validConfiguration, type Rule } from '../../../frontend/s3/lifecycle/co
 import { parsePolicy } from '../../../frontend/s3/policy/document.js';
 import { isPublic } from '../../../frontend/s3/policy/public.js';
 import { settingKey } from '../../../pool/config/settings.js';
+import { type BudgetChange, parseAmount } from '../../../pool/jobs/snapshot-budget.js';
 import { changedSchedule, NO_SCHEDULE, PERIODS, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, parseLast, parseOwnerId, parseSwitch } from '../../shared/parameters.js';
@@ -210,12 +211,27 @@ class ConfigReader {
     return { rule: valid, namesStatus: fields.disabled !== undefined };
   }
 
-  async #schedule(value: Value): Promise<ScheduleChange> {
+  async #schedule(value: Value): Promise<{ counts: ScheduleChange; budget: BudgetChange }> {
     const countOf = (count: Value): number => parseLast(textOf(count));
-    const fields = await this.file.fields(value, Object.fromEntries(PERIODS.map((period) => [period, countOf])));
+    const amountOf = (amount: Value, name: string): string => parseAmount(textOf(amount), name);
+    const fields = await this.file.fields(value, {
+      hourly: countOf,
+      daily: countOf,
+      weekly: countOf,
+      monthly: countOf,
+      yearly: countOf,
+      'max-history': amountOf,
+      'min-free': amountOf,
+      'rewrite-guard': flagOf,
+    });
     const counts = Object.fromEntries(PERIODS.map((period) => [period, fields[period]?.value]));
     changedSchedule(NO_SCHEDULE, counts);
-    return counts;
+    const budget = {
+      max_history: fields['max-history']?.value,
+      min_free: fields['min-free']?.value,
+      rewrite_guard: fields['rewrite-guard']?.value,
+    };
+    return { counts, budget };
   }
 }
 

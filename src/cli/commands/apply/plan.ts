@@ -1,10 +1,12 @@
 /** Reads the state of a pool, and turns a file into statements, in the order in which they can be made true. */
 import { isDeepStrictEqual } from 'node:util';
 import type { KeyReport } from '../../../admin/accounts/reports.js';
+import { amountText } from '../../../admin/monitoring/api/budget-text.js';
 import type { Client, ControlRequest } from '../../../admin/operations.js';
 import { allPages } from '../../../admin/paging.js';
 import { effectiveSettings, settingKey } from '../../../pool/config/settings.js';
-import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
+import type { BudgetChange } from '../../../pool/jobs/snapshot-budget.js';
+import { PERIODS, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { groupStatements, keyStatements, policyStatements, userStatements } from './account-statements.js';
 import { bucketStatements } from './bucket-statements.js';
 import type { Sections } from './config-file.js';
@@ -39,23 +41,41 @@ async function poolStatements(
     });
   }
 
-  const counts = snapshots?.value ?? {};
+  if (snapshots === undefined) return statements;
+  const { counts, budget: wanted } = snapshots.value;
   const periods = PERIODS.filter((period) => counts[period] !== undefined);
-  if (snapshots === undefined || periods.length === 0) return statements;
-  const { schedule } = await client.request({ verb: 'snapshot-schedule' });
+  const parts = Object.entries(wanted).filter(([, value]) => value !== undefined);
+  if (periods.length + parts.length === 0) return statements;
+  const { schedule, budget } = await client.request({ verb: 'snapshot-schedule' });
+  const requestsFor = (change: { counts: ScheduleChange; budget?: BudgetChange }): ControlRequest[] => {
+    const forNewPartitions: ControlRequest[] = coversCluster ? [{ verb: 'snapshot-schedule-default', ...change }] : [];
+    return [...forNewPartitions, { verb: 'snapshot-schedule', ...change }];
+  };
+  const subject = { subject: 'snapshots', line: snapshots.line };
+
+  // The budget changes in one step and first, so that no snapshot gives way to one that the file does not state.
+  if (parts.length > 0) {
+    const given = Object.fromEntries(parts);
+    const words = parts.map(([name, value]) => `${name.replace('_', '-')} ${amountText(String(value))}`);
+    statements.push({
+      ...subject,
+      aspect: 'budget',
+      value: given,
+      action: `set ${words.join(', ')}`,
+      holds: isDeepStrictEqual({ ...budget, ...given }, budget) && holdsEverywhere,
+      requests: requestsFor({ counts: {}, budget: given }),
+    });
+  }
   // The counts that rise come first, because a lower one deletes snapshots that a higher one would keep.
   const riseOf = (period: keyof typeof counts): number => (counts[period] ?? 0) - schedule[period];
   for (const period of periods.sort((a, b) => riseOf(b) - riseOf(a))) {
-    const change = { counts: { [period]: counts[period] } };
-    const forNewPartitions: ControlRequest[] = coversCluster ? [{ verb: 'snapshot-schedule-default', ...change }] : [];
     statements.push({
-      subject: 'snapshots',
-      line: snapshots.line,
+      ...subject,
       aspect: period,
       value: counts[period],
       action: `keep ${counts[period]} ${period}`,
       holds: riseOf(period) === 0 && holdsEverywhere,
-      requests: [...forNewPartitions, { verb: 'snapshot-schedule', ...change }],
+      requests: requestsFor({ counts: { [period]: counts[period] } }),
     });
   }
   return statements;

@@ -5,26 +5,18 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import type { Secret } from '../../../base/crypto/secret.js';
 import { refuse, isErrno } from '../../../base/errors.js';
 import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
-import { checkBackupName } from '../../../copies/backup/definitions.js';
-import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { parseKeep } from '../../../copies/backup/retention.js';
-import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { checkBackupName } from '../../../copies/backup/common/definitions.js';
+import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { parseKeep } from '../../../copies/backup/common/retention.js';
+import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { isTyped, readNewKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { withKeyFile } from './key-file.js';
-import { exclusionFields } from './exclusions.js';
+import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
-import {
-  KEY_FILE,
-  LIMIT,
-  ownCredentials,
-  refuseKey,
-  unlock,
-  existingPaths,
-  pathFields,
-  refuseMountpoint,
-} from './places.js';
+import { KEY_FILE, LIMIT, ownCredentials, unlock, existingPaths, pathFields, refuseMountpoint } from './places.js';
+import { offeringRestore } from './restore-offer.js';
 import { printSheet } from './sheet.js';
 import { warnOfKeyFile, warnOfReplacedKey, warnOfService } from './warnings.js';
 
@@ -102,6 +94,7 @@ export const add = remoteCommand('add', "define a backup to a directory, an S3 s
     ...KEY_FILE,
     '--unencrypted': { about: 'write to a repository without a key', conflicts: ['backupKeyFile'] },
     '--replace': 'replace an existing backup; "backup set" changes single options',
+    '--no-restore': "do not ask whether to restore another pool's files from the address first",
   },
   help: `
 This contacts the destination, but copies nothing yet. Over ssh, the user who
@@ -109,6 +102,10 @@ runs the pool must reach HOST without a question or a password.
 
 It prints a recovery sheet, and refuses a bucket whose rules would destroy the
 backup. A directory must be empty or new, and its disk must be mounted.
+
+If the address holds another pool's files, the command says how to restore them,
+and on a terminal asks before it goes on. The schedule writes nothing there
+while this pool is empty.
 
 A store gets its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
 which the pool then keeps, or from a profile in ~/.aws/credentials. With
@@ -131,9 +128,9 @@ backup each, and with --away they may have the same address.`,
   const { backup: name, to: address, backupKeyFile: file, unencrypted = false, every, keep, limit } = given;
   const { accounts, expireOthers = false, replace = false, parity, verifyEvery } = given;
   checkBackupName(name);
-  if (isSshAddress(address)) {
-    refuseKey(file);
-  } else if (file === undefined && !unencrypted && !output.interactive) {
+  const kind = kindOf(address);
+  refuseUnused(kind, { keyFile: file });
+  if (kind.needsKey && file === undefined && !unencrypted && !output.interactive) {
     refuse(
       'EINVAL',
       'a backup to a repository needs a key',
@@ -144,9 +141,7 @@ backup each, and with --away they may have the same address.`,
   const exclusions = await exclusionFields(session, given);
   const { answer, key, unmounted } = await session.open(async (client, opened) => {
     const paths = given.path && (await existingPaths(session, client, given.path));
-    const repository = isSshAddress(address)
-      ? undefined
-      : await repositoryFields(session, client, address, file, unencrypted);
+    const repository = kind.needsKey ? await repositoryFields(session, client, address, file, unencrypted) : undefined;
     const request = {
       verb: 'backup-add',
       name,
@@ -166,7 +161,9 @@ backup each, and with --away they may have the same address.`,
       verifyEvery,
       ...repository,
     } as const;
-    const adding = withKeyFile(session, file, (keyFile) => client.request({ ...request, keyFile }));
+    const send = (refuseUnrestored?: true) =>
+      withKeyFile(session, file, (keyFile) => client.request({ ...request, keyFile, refuseUnrestored }));
+    const adding = output.interactive && given.restore ? offeringRestore(output, file, send) : send();
     const added = await adding.catch((thrown: unknown) => {
       // A daemon of an earlier release ends a schedule that is left out, and does not take null.
       if (!isErrno(thrown, 'EPROTO') || every !== null) throw thrown;
@@ -184,6 +181,7 @@ backup each, and with --away they may have the same address.`,
   }
   const excluded = excludedText(report);
   if (excluded !== undefined) output.line(`It excludes ${excluded}.`);
+  printMatches(output, report.matches);
   if (report.every_seconds === null || unmounted) output.line(`Run it with: ostraka backup run ${pool} ${name}`);
   if (report.every_seconds !== null) {
     output.line(

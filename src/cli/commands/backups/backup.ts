@@ -1,9 +1,10 @@
 /** `ostraka backup`: runs, checks and removes backups, and promotes mirrors. */
+import { changeSentences } from '../../../copies/backup/common/damage-text.js';
 import type { Client, ControlRequest } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import type { RunResult } from '../../../copies/backup/results.js';
+import type { RunResult } from '../../../copies/backup/common/results.js';
 import { heldText } from '../../../engine/namespace/api/lifecycle.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { forPartitions } from '../../shared/each-partition.js';
@@ -38,7 +39,7 @@ function reportGaps(output: Output, pool: string, { incomplete, absent_paths: ab
   reportIncomplete(
     output,
     { count: incomplete.count - absent.length, paths },
-    `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}".`,
+    `All other files are copied. Put the data back or delete the files; see "ostraka lost list ${pool}", also with --given-up.`,
   );
 }
 
@@ -168,20 +169,24 @@ intact point of the same pool holds its directories, with no other exclusions.`,
   },
 );
 
-const confirm = remoteCommand('confirm', 'let points and snapshots expire again after most files have changed', {
+const confirm = remoteCommand('confirm', 'accept that most files have changed, or that points have vanished', {
   clusterName: 'whole',
   takes: BACKUP,
   help: `
-If most files vanish or change between two runs, the backup raises an alert. Its
-points, and the pool's snapshots from before, then do not expire. Restore what
-you miss, and run the backup, before you confirm. Otherwise the return of the
-files raises another alert.`,
+If most files of a backup or of a top folder vanish or change, the backup raises
+an alert. Its points, and the pool's snapshots from before, then do not expire.
+Restore what you miss, and run the backup, before you confirm. Otherwise the
+return of the files may raise another alert.
+
+The command also ends the alert about points that something else has removed.`,
   examples: ['photos cloud'],
 }).action((session, { backup: name }) => {
   const request = { verb: 'backup-confirm', name } as const;
   return forPartitions(session, request, async ({ output, pool }, client) => {
-    const { confirmed } = await client.request(request);
-    output.result({ pool, name, confirmed });
+    const answer = await client.request(request);
+    const { confirmed } = answer;
+    output.result({ pool, ...answer });
+    output.lines(changeSentences(name, answer.mass_change));
     output.line(
       confirmed
         ? `The change is confirmed. The next run of backup "${name}" lets its points expire again.`

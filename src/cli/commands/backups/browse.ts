@@ -1,10 +1,10 @@
 /** `ostraka backup ls` and `ostraka backup find`: show the files in a backup, without a pool. */
 import { namesOf } from '../../../admin/backups/fields.js';
 import { plural } from '../../../base/plural.js';
-import type { BackupReader } from '../../../copies/backup/browse/backup-reader.js';
-import { type FileReport, reportOf } from '../../../copies/backup/browse/file-report.js';
-import type { VersionReport } from '../../../copies/backup/browse/find.js';
-import type { Incomplete } from '../../../copies/backup/results.js';
+import type { BackupReader } from '../../../copies/backup/restore/browse/backup-reader.js';
+import { type FileReport, reportOf } from '../../../copies/backup/restore/browse/file-report.js';
+import type { VersionReport } from '../../../copies/backup/restore/browse/find.js';
+import type { Incomplete } from '../../../copies/backup/common/results.js';
 import { command } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';
@@ -82,8 +82,10 @@ function reportGap(output: Output, point: string, gap: Incomplete): void {
   process.exitCode = exitCodes.incomplete.code;
 }
 
-function warnOfData(output: Output, { isOverSsh }: BackupReader): void {
-  if (isOverSsh) output.note('Another pool sends the data with the names, so a large directory takes long.');
+function warnOfData(output: Output, { kind }: BackupReader): void {
+  if (!kind.listsNamesAlone) {
+    output.note('Another pool sends the data with the names, so a large directory takes long.');
+  }
 }
 
 export const ls = command('ls', 'list the files of a point in time, without any pool', {
@@ -93,12 +95,12 @@ export const ls = command('ls', 'list the files of a point in time, without any 
     ...POINT_CHOICE,
     '-r, --recursive': 'also list what the directories contain',
   },
-  help: 'The default is the top of the newest point. "ostraka backup list" shows the\npoints.',
+  help: 'It chooses the point as "backup restore" does. "ostraka backup list" shows the\npoints.',
   examples: ['--from /mnt/usb/nas', '--from s3://backups/nas --at yesterday -r 2024'],
 }).action(async (session, given) => {
   const { output } = session;
   const path = namesOf(given.path ?? '/');
-  const { Listing } = await import('../../../copies/backup/browse/listing.js');
+  const { Listing } = await import('../../../copies/backup/restore/browse/listing.js');
   await withReader(session, given, async (reader) => {
     const point = await reader.open(given);
     const listing = await Listing.open(point, path);
@@ -137,8 +139,8 @@ is listed with its contents. If nothing matches, the exit code is 3.`,
   const { pattern: typed, ignoreCase = false } = given;
   if (typed === undefined && given.path === undefined) session.usage('give a pattern, or a file with --path');
   if (typed === undefined && ignoreCase) session.usage('--ignore-case needs a pattern');
-  const { Pattern } = await import('../../../copies/backup/browse/pattern.js');
-  const { findVersions } = await import('../../../copies/backup/browse/find.js');
+  const { Pattern } = await import('../../../copies/backup/restore/browse/pattern.js');
+  const { findVersions } = await import('../../../copies/backup/restore/browse/find.js');
   const pattern = typed === undefined ? undefined : new Pattern(typed, ignoreCase);
   const path = given.path === undefined ? undefined : namesOf(given.path);
   const count = await withReader(session, given, (reader) => {

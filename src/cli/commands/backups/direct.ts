@@ -2,18 +2,18 @@
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { asOperatingError, isErrno, refuse } from '../../../base/errors.js';
-import type { BackupReader } from '../../../copies/backup/browse/backup-reader.js';
-import type { OpenPart } from '../../../copies/backup/choose-parts.js';
-import type { DestinationAccess } from '../../../copies/backup/definitions.js';
-import type { DestinationOptions } from '../../../copies/backup/destination.js';
-import { Meter } from '../../../copies/backup/meter.js';
-import { normaliseDestination, openDestination } from '../../../copies/backup/open-destination.js';
-import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import type { BackupReader } from '../../../copies/backup/restore/browse/backup-reader.js';
+import type { OpenPart } from '../../../copies/backup/restore/partitions/choose-parts.js';
+import type { DestinationAccess } from '../../../copies/backup/common/definitions.js';
+import type { DestinationOptions } from '../../../copies/backup/destinations/destination.js';
+import { Meter } from '../../../copies/backup/common/meter.js';
+import { normaliseDestination, openDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { partAddress } from '../../../copies/backup/transfer/part-address.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { Session } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
-import { KEY_FILE, ownCredentials, refuseKey, unlock } from './places.js';
+import { KEY_FILE, ownCredentials, unlock } from './places.js';
 import { progressBar } from './transfers.js';
 
 const PROGRESS_MS = 200;
@@ -42,10 +42,9 @@ export async function accessTo(
   address: string,
   file: string | undefined,
 ): Promise<DestinationAccess> {
-  if (isSshAddress(address)) {
-    refuseKey(file);
-    return { address };
-  }
+  const kind = kindOf(address);
+  refuseUnused(kind, { keyFile: file });
+  if (!kind.needsKey) return { address };
   const credentials = ownCredentials(session, address);
   const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const found = await findRepository({ ...directOptions(), address, credentials }).catch((thrown: unknown) => {
@@ -57,12 +56,12 @@ export async function accessTo(
 
 /** Names what a restore from the backup of a cluster would lack, and sets the exit code. */
 export async function checkAllPartitions({ output }: Session, access: DestinationAccess, whole: string): Promise<void> {
-  const { chooseParts, pointsOfPart } = await import('../../../copies/backup/choose-parts.js');
+  const { chooseParts, pointsOfPart } = await import('../../../copies/backup/restore/partitions/choose-parts.js');
   const open: OpenPart = (partition) =>
     openDestination({ ...access, address: partAddress(whole, partition) }, directOptions());
   const newest = (await pointsOfPart(open, 0)).at(-1);
   if (newest === undefined) return;
-  const choosing = chooseParts(open, 0, { source: newest.pool ?? undefined });
+  const choosing = chooseParts(open, 0, { at: Infinity, source: newest.pool ?? undefined });
   const flaws = await choosing.then(
     ({ lacking }) => lacking.map((what) => `it lacks ${what.slice(1, -1)}`),
     (thrown: unknown) => [asOperatingError(thrown).message],
@@ -85,7 +84,7 @@ export async function withReader<T>(
 ): Promise<T> {
   const access = await accessTo(session, from, backupKeyFile);
   const options = { ...directOptions(), limit };
-  const { BackupReader } = await import('../../../copies/backup/browse/backup-reader.js');
+  const { BackupReader } = await import('../../../copies/backup/restore/browse/backup-reader.js');
   const partition = access.address === from ? undefined : 0;
   const reader = new BackupReader((address) => openDestination({ ...access, address }, options), from, partition);
   const show = progressBar(session.output);

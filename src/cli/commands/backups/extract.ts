@@ -4,7 +4,7 @@ import { basename, dirname, join } from 'node:path';
 import { namesOf } from '../../../admin/backups/fields.js';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import type { Problem } from '../../../copies/backup/extract/tally.js';
+import type { Problem, Renaming } from '../../../copies/backup/restore/extract/tally.js';
 import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
 import { INCLUDED_PATHS_MAX } from '../../../engine/namespace/api/included-paths.js';
 import { command } from '../../shared/command.js';
@@ -32,12 +32,16 @@ export const extract = command('extract', 'restore a point in time into an ordin
     ...LIMIT,
   },
   help: `
-It needs neither FUSE nor root. The default is the newest point. A single file
-becomes DIR/NAME. With several paths, DIR stands for their common directory.
+It needs neither FUSE nor root, and chooses the point as "backup restore" does.
+A single file becomes DIR/NAME. With several paths, DIR stands for their common
+directory.
 
 Files keep their modes, times, holes, links and extended attributes, and as root
 their owners. They appear together at the end. If the command is interrupted,
 run it again.
+
+On a file system such as exFAT, hard links become copies, and a name that it
+cannot store is changed. The command reports each such name.
 
 Nothing is replaced. A name that DIR already has, and a file that is damaged or
 cannot be written, is named and left out, and the exit code is 10.`,
@@ -52,10 +56,12 @@ cannot be written, is named and left out, and the exit code is 10.`,
     refuse('EINVAL', `${to} is inside the backup`, 'Choose another directory.');
   }
 
-  const extraction = await import('../../../copies/backup/extract/extraction.js');
+  const extraction = await import('../../../copies/backup/restore/extract/extraction.js');
   const onProblem = ({ path, reason }: Problem): void => output.warning(`${path}: ${reason}.`);
+  const onRenaming = ({ path, to: stored, reason }: Renaming): void =>
+    output.warning(`${path} is extracted as ${stored}: ${reason}.`);
   const result = await withReader(session, given, (reader, work) =>
-    extraction.extract(reader, { choice: given, paths, to, onProblem }, work),
+    extraction.extract(reader, { choice: given, paths, to, onProblem, onRenaming }, work),
   );
   output.warnings(result.notes);
   const amount = `${plural(result.files, 'file')} (${formatSize(result.bytes)})`;

@@ -2,8 +2,8 @@
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { deriveSlotKey, slotFingerprint } from '../../../base/crypto/key-slots.js';
 import { refuse } from '../../../base/errors.js';
-import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { kindOf } from '../../../copies/backup/destinations/kinds.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
 import { checkAllPartitions } from './direct.js';
@@ -60,7 +60,7 @@ The command needs no pool, and reads no file's data. Compare the
 fingerprint with that on the recovery sheet.`,
   examples: ['--from /mnt/usb/nas --backup-key-file key'],
 }).action(async (session, { from: address, backupKeyFile: file }) => {
-  if (isSshAddress(address)) refuse('EINVAL', 'a backup over ssh has no key');
+  if (!kindOf(address).needsKey) refuse('EINVAL', 'a backup over ssh has no key');
   const { findRepository, readCurrentSlot } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
   const { header, ...found } = await findRepository(options);

@@ -2,11 +2,12 @@
 import { allItems } from '../../../admin/paging.js';
 import { formatDuration } from '../../../base/values/readable.js';
 import { backupWarnings, copiedText, excludedText } from '../../../admin/monitoring/api/copies-text.js';
-import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/backup/backup-report.js';
-import { shortId } from '../../../copies/backup/choose-point.js';
-import { isAtRisk } from '../../../copies/backup/damage-text.js';
-import { normaliseDestination, withDestination } from '../../../copies/backup/open-destination.js';
-import type { PointReport } from '../../../copies/backup/results.js';
+import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/backup/common/backup-report.js';
+import { shortId, withDoubts } from '../../../copies/backup/restore/points/choose-point.js';
+import { listPoints } from '../../../copies/backup/restore/points/list-points.js';
+import { isAtRisk } from '../../../copies/backup/common/damage-text.js';
+import { normaliseDestination, withDestination } from '../../../copies/backup/destinations/open-destination.js';
+import type { PointReport } from '../../../copies/backup/common/results.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import type { Cell, Output } from '../../shared/output.js';
@@ -20,6 +21,7 @@ function stateOf(backup: BackupReport): string {
     return running.fraction === null ? running.step : `${running.step} ${Math.floor(running.fraction * 100)} %`;
   }
   if (damage) return 'damaged';
+  if (backup.vanished_points) return 'points lost';
   if (isAtRisk(backup)) return 'at risk';
   if (failure !== null) return 'failed';
   if (overdue) return 'overdue';
@@ -86,16 +88,18 @@ async function pointsAt(session: Session, address: string, file: string | undefi
     await checkAllPartitions(session, found, address);
   }
   return withDestination(found, directOptions(), async (destination) => {
-    for (const point of (await destination.unreadablePoints?.()) ?? []) {
-      session.output.warning(`the record of point ${point} is missing or damaged.`);
-    }
-    return destination.points();
+    const { points, unreadable } = await listPoints(destination);
+    for (const point of unreadable) session.output.warning(`the record of point ${point} is missing or damaged.`);
+    return withDoubts(points);
   });
 }
 
-function noteOf({ damaged, unconfirmed_since: since }: Partial<PointReport>): Cell {
+function noteOf({ damaged, purged, doubt, unconfirmed_since: since }: Partial<PointReport>): Cell {
   if (damaged === true) return 'damaged';
-  return since === undefined ? null : 'most files changed';
+  if (purged !== undefined) return `${purged.join(', ')} purged`;
+  if (since !== undefined) return 'most files changed';
+  if (doubt === 'empty') return 'empty';
+  return doubt === 'smaller' ? 'far smaller' : null;
 }
 
 export const list = remoteCommand('list', "list a pool's backups and mirrors, or the points in time of one backup", {

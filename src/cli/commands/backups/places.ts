@@ -105,17 +105,6 @@ export async function unlock(
   return unlockRepository(header, await askPassphrase(session, 'Passphrase of the backup: '));
 }
 
-/** @throws OperatingError EINVAL if a key was given for another pool */
-export function refuseKey(file: string | undefined): void {
-  if (file !== undefined) {
-    refuse(
-      'EINVAL',
-      '--backup-key-file belongs only with an s3:// address or a directory',
-      'ssh encrypts the transfer. To encrypt the copy, encrypt the other pool.',
-    );
-  }
-}
-
 /** A rehearsal must not seem to confirm a key. */
 export function warnOfUnreadKey({ output }: Session, file: string | undefined): void {
   if (file === undefined) return;

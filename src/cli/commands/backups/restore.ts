@@ -1,12 +1,13 @@
 /** `ostraka backup restore`: restores a point in time into a directory. */
+import { SECONDS_MAX } from '../../../admin/limits.js';
 import { must } from '../../../base/assert.js';
 import { parsePast } from '../../../base/values/moment.js';
-import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { remoteCommand } from '../../shared/command.js';
 import { repeated } from '../../shared/parameters.js';
 import { formatTime, nowMs } from '../../shared/values.js';
-import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock, pathFields, warnOfUnreadKey } from './places.js';
+import { KEY_FILE, LIMIT, newPath, ownCredentials, unlock, pathFields, warnOfUnreadKey } from './places.js';
 import { outcomeOf, progressBar, reportIncomplete } from './transfers.js';
 
 function parseAt(text: string): number {
@@ -18,12 +19,12 @@ function parseAt(text: string): number {
 
 export const POINT_CHOICE = {
   '--at <TIME>': {
-    about: 'the newest point at or before this time, such as "2031-05-17 14:30" or "2 days ago"',
+    about: 'the newest point at or before this time, such as "2031-05-17 14:30", "2 days ago" or latest',
     parse: parseAt,
   },
   '--point <POINT>': { about: 'a point as "ostraka backup list" names it', conflicts: ['at'] },
   '--source <ID>': {
-    about: 'the pool that was backed up, if the repository has points of several pools',
+    about: 'the pool that was backed up, if the backup has points of several pools',
     conflicts: ['point'],
   },
 } as const;
@@ -49,9 +50,12 @@ export const restore = remoteCommand('restore', 'restore a point in time into a 
     '--exact': 'keep locks, buckets, versions and all permissions, wherever the files go',
   },
   help: `
-The default is the newest point. A date without a time means its start. A single
-file is restored as DIR/NAME. With several paths, DIR stands for their common
-directory. The files appear together at the end, and are writable. If the
+The default is the newest point. If that is empty, marked or far smaller than an
+earlier one, the command names the candidates, and needs --point or --at. A date
+without a time means its start.
+
+A single file is restored as DIR/NAME. With several paths, DIR stands for their
+common directory. The files appear together at the end, and are writable. If the
 command is interrupted, run it again to continue.
 
 A whole point that goes into / or to its original path comes back with its
@@ -67,14 +71,15 @@ The copy gives no additional user access to them, and you can delete it.`,
   const { from, at, point, source, path = ['/'], backupKeyFile: file, limit, accounts = false, exact } = given;
   const { output, pool } = session;
   const address = /[:/]/.test(from) ? normaliseDestination(from) : undefined;
-  if (address !== undefined && isSshAddress(address)) refuseKey(file);
-  if (address === undefined) warnOfUnreadKey(session, file);
+  const kind = address === undefined ? undefined : kindOf(address);
+  if (kind === undefined) warnOfUnreadKey(session, file);
+  else refuseUnused(kind, { keyFile: file });
   const { received } = await session.open(async (client) => {
     const request = {
       verb: 'backup-restore',
       into: await newPath(session, client, given.into),
       ...pathFields(path),
-      at: at === Infinity ? undefined : at,
+      at: at === Infinity ? SECONDS_MAX : at,
       point,
       source,
       limit,
@@ -83,7 +88,7 @@ The copy gives no additional user access to them, and you can delete it.`,
     } as const;
     if (address === undefined) {
       await client.request({ ...request, name: from });
-    } else if (isSshAddress(address)) {
+    } else if (kind?.needsKey === false) {
       await client.request({ ...request, address });
     } else {
       const credentials = ownCredentials(session, address);
@@ -101,7 +106,7 @@ The copy gives no additional user access to them, and you can delete it.`,
     result.incomplete,
     'All other files are restored. ' +
       'A missing range fails with EIO, and "ostraka lost list POOL --given-up --all" lists all such files. ' +
-      'An earlier point or another backup may have it. ' +
+      'An earlier point or another backup may have it, and "ostraka lost put-back POOL --from BACKUP" fetches it. ' +
       'Until you repair or delete them, the backups of this pool lack them too.',
   );
   output.result({ pool, ...result });

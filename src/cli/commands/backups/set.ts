@@ -1,11 +1,11 @@
 /** `ostraka backup set`: changes single options of a backup. */
 import { copiedText, excludedText, runsText } from '../../../admin/monitoring/api/copies-text.js';
-import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { parseCounts } from '../../../copies/backup/retention.js';
+import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { parseCounts } from '../../../copies/backup/common/retention.js';
 import { remoteCommand } from '../../shared/command.js';
 import { onlyOne, repeated } from '../../shared/parameters.js';
 import { needsChange } from '../../shared/single-changes.js';
-import { exclusionFields } from './exclusions.js';
+import { exclusionFields, printMatches } from './exclusions.js';
 import { BACKUP_OPTIONS } from './options.js';
 import { existingPaths, NEW_CREDENTIALS, newCredentials, parseLimit, refuseMountpoint } from './places.js';
 
@@ -70,6 +70,7 @@ files. Those of --exclude are added to the earlier ones.`,
     keeps: report.keep ?? 'all',
     accounts: report.accounts === true ? 'yes' : 'no',
   });
+  printMatches(output, report.matches);
   output.warnings(report.warnings);
   if ((address ?? path ?? accounts) !== undefined) {
     output.line(`Print its recovery sheet again: ostraka backup sheet ${pool} ${name}`);

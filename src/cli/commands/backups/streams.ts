@@ -6,7 +6,7 @@ import type { Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { parseKeep } from '../../../copies/backup/retention.js';
+import { parseKeep } from '../../../copies/backup/common/retention.js';
 import { command, type Session } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';
 import { onlyOne, append } from '../../shared/parameters.js';
@@ -56,6 +56,13 @@ its base. "ostraka backup" does all of this on a schedule.`,
   });
   const result = must(sent, 'a finished send has a result');
   reportIncomplete(output, result.incomplete, 'The stream has all other files.');
+  if (result.excluded !== undefined) {
+    const remedy = 'To send them, take a snapshot with "ostraka snapshot create --complete".';
+    output.warning(`the stream lacks the contents of ${result.excluded.join(', ')}, which are excluded. ${remedy}`);
+  }
+  if (result.purged !== undefined) {
+    output.warning(`the stream lacks ${result.purged.join(', ')}, which a purge has removed from the snapshot.`);
+  }
   if (output.wantsJson) {
     output.note(JSON.stringify({ pool, ...result }));
   } else if (process.stderr.isTTY) {

@@ -9,8 +9,8 @@ import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../engine/durability/jobs/progress.js';
-import type { TransferProgress } from '../../../copies/backup/backup-report.js';
-import { INCOMPLETE, type Incomplete } from '../../../copies/backup/results.js';
+import type { TransferProgress } from '../../../copies/backup/common/backup-report.js';
+import { INCOMPLETE, type Incomplete } from '../../../copies/backup/common/results.js';
 import { BytePipe, writeAll } from '../../../copies/backup/transfer/byte-pipe.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output } from '../../shared/output.js';

@@ -108,7 +108,7 @@ freed, so redundancy is never reduced. Shards that cannot be read are rebuilt
 from the other disks. If a disk that is offline or failed works again, you may
 mount it anywhere and give that path.
 
-${paceHelp(20)}
+${paceHelp(50)}
 
 The drain continues after an unmount or a crash. "ostraka status" shows its
 progress, and when the disk can be removed.

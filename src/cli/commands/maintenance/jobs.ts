@@ -288,7 +288,7 @@ At the end, heal counts all blobs. It succeeds only if every shard is in its
 place on a disk that is online. Otherwise it reports what is missing and exits
 with an error. "ostraka status" shows when the blobs were last counted.
 
-${paceHelp(20)}
+${paceHelp(50)}
 Blobs with no redundancy left are always rebuilt at full speed.
 
 If the pool is not mounted, the command opens it and waits until heal ends.`,

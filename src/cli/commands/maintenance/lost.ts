@@ -2,6 +2,7 @@
  * `ostraka lost`: lists the files that have lost data, and puts that data back or gives it up. It works on locked files
  * too.
  */
+import { whileOfflineText } from '../../../base/values/disk-text.js';
 import { meaningNotHere } from '../../../admin/api/fan-out.js';
 import type { ListedLoss, LostList } from '../../../admin/lost/reports.js';
 import type { Client, ControlRequest } from '../../../admin/operations.js';
@@ -25,7 +26,7 @@ const FILE_HELP = 'the ID or the path that "lost list" shows';
 export const lost = noun('lost', 'list the files that have lost data, and put it back or give it up', {
   examples: ['list photos'],
 }).of([
-  remoteCommand('list', 'list the files that have lost data', {
+  remoteCommand('list', 'list the files that cannot be read', {
     clusterName: 'whole',
     takes: {
       ...POOL,
@@ -34,15 +35,19 @@ export const lost = noun('lost', 'list the files that have lost data, and put it
     },
     help: `
 The list includes older versions, and files that only a snapshot has. It shows
-the damage that is known; "ostraka scrub" finds all of it.`,
+the damage that is known; "ostraka scrub" finds all of it. A file is either
+lost, or may be readable again when offline disks return.`,
   }).action((session, { givenUp = false, all = false }) => {
     const show: Show = async ({ output, pool }, client) => {
       const list = all ? allListed : listed;
       const { more, ...found } = await list(client, givenUp);
-      const files = found.files.map((file) => ({ id: idText(file), path: pathText(file), bytes: file.bytes }));
-      const rows = files.map(({ id, path, bytes }) => [id, formatBytes(bytes), path ?? '(no name)']);
-      if (files.length === 0) output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
-      else output.table(['ID', 'AFFECTED', 'PATH'], rows);
+      const files = found.files.map((file) => ({
+        id: idText(file),
+        path: pathText(file),
+        bytes: file.bytes,
+        waits_for: file.waits_for,
+      }));
+      showFiles(output, files, givenUp);
       if (more) output.line('There are more, which --all lists.');
       output.result({ pool, files, more });
     };
@@ -125,6 +130,29 @@ still be put back later. All disks must be online or replaced.`,
     });
   }),
 ]);
+
+interface ShownFile extends Pick<ListedLoss, 'bytes' | 'waits_for' | 'path'> {
+  readonly id: string;
+}
+
+function showFiles(output: Session['output'], files: readonly ShownFile[], givenUp: boolean): void {
+  if (files.length === 0) {
+    output.line(givenUp ? 'No data was given up.' : 'No file is known to have lost data.');
+    return;
+  }
+  const table = (some: readonly ShownFile[]): void => {
+    const rows = some.map(({ id, path, bytes }) => [id, formatBytes(bytes), path ?? '(no name)']);
+    output.table(['ID', 'AFFECTED', 'PATH'], rows);
+  };
+  const lostFiles = files.filter(({ waits_for }) => waits_for.length === 0);
+  const waiting = files.filter(({ waits_for }) => waits_for.length > 0);
+  if (lostFiles.length > 0 && waiting.length > 0) output.line('These files have lost data:');
+  if (lostFiles.length > 0) table(lostFiles);
+  if (waiting.length === 0) return;
+  const disks = waiting.flatMap(({ waits_for }) => waits_for);
+  output.line(`These files cannot be read ${whileOfflineText(disks)}:`);
+  table(waiting);
+}
 
 async function fromBackup(
   { output, pool }: Session,

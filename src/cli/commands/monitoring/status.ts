@@ -7,6 +7,7 @@ import { formatBytes } from '../../../base/values/size.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { isActive } from '../../../engine/durability/jobs/progress.js';
 import { LIMIT_NAMES, resolveLimits } from '../../../frontend/s3/api/load.js';
+import { budgetConditionText } from '../../../admin/monitoring/api/budget-text.js';
 import { clusterFigures, clusterProblems } from '../../../admin/monitoring/api/cluster-text.js';
 import type { FrontEndReport } from '../../../admin/monitoring/api/front-end-report.js';
 import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
@@ -316,12 +317,15 @@ function quotasText({ quotas, pool }: StatusReport): string | undefined {
   return `${quotas.nearly_full} of ${quotas.count} full or nearly full; see "ostraka quota list ${pool}"`;
 }
 
+const BUDGET_STATES = { within: '', near: '; history is near that', exceeded: '; this cannot be met' } as const;
+
 function snapshotFields({ snapshots }: StatusReport): Labelled {
-  const { count = 0, bytes = 0, deleting = 0, schedule } = snapshots ?? {};
+  const { count = 0, bytes = 0, deleting = 0, schedule, budget } = snapshots ?? {};
   const deleted = deleting === 0 ? '' : `; ${deleting} being deleted`;
   return {
     snapshots: count + deleting > 0 && `${count}, holding ${formatBytes(bytes)} of changed and deleted data${deleted}`,
     schedule: schedule && `${scheduleText(schedule)} snapshots`,
+    budget: budget && `snapshots give way when ${budgetConditionText(budget)}${BUDGET_STATES[budget.state]}`,
   };
 }
 

@@ -18,7 +18,7 @@ export interface Installed {
   readonly mountpoint: string | undefined;
   readonly mountOptions: string;
   readonly key: UnitKey;
-  /** A calendar event, or "off". */
+  /** A calendar event, or "daemon" without a timer. */
   readonly scrub: string;
   /** The units that the service waits for. */
   readonly wants: readonly string[];
@@ -76,7 +76,7 @@ export async function readInstalled(folder: string, pool: string): Promise<Insta
     mountpoint: lastOperand === pool ? undefined : lastOperand,
     mountOptions: wordAfter(words, '-o') ?? '',
     key: keyIn(service, pool),
-    scrub: valuesOf(timer ?? '', 'OnCalendar=').at(-1) ?? 'off',
+    scrub: valuesOf(timer ?? '', 'OnCalendar=').at(-1) ?? 'daemon',
     wants: valuesOf(service, 'Wants='),
     variables: assignments.map((each) => each.replace(/=.*/s, '')),
   };

@@ -2,9 +2,8 @@
  * `ostraka mount` and `serve`: start the daemon of a pool. They return when it is usable or, in the foreground, when it
  * exits.
  */
-import { readdir, stat } from 'node:fs/promises';
-import { join, relative, resolve, sep } from 'node:path';
-import { recordHiddenFiles } from '../../../admin/client/crash-report.js';
+import { stat } from 'node:fs/promises';
+import { join, resolve, sep } from 'node:path';
 import { refuseMountedPool } from '../../../admin/client/pool-status.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
@@ -18,8 +17,9 @@ import {
 } from '../../../pool/config/mount-options.js';
 import { readDefinition, definedPools, definitionPath, findDefinition } from '../../../pool/config/pool-definition.js';
 import { BINDINGS } from '../../../frontend/api/mount.js';
-import { mountsAt, mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
+import { mountsAt, mountTable } from '../../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../../frontend/fuse/stale-mount.js';
+import { findBindMountBelow, holdsFiles } from '../../../frontend/fuse/stray-files.js';
 import { becomeDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
 import { serviceManagerOf } from '../../../pool/process/service-manager.js';
 import { takeoverOf } from '../../../pool/process/takeover.js';
@@ -31,6 +31,7 @@ import { pathResolver } from '../../../frontend/fuse/physical-path.js';
 import { present } from '../../shared/values.js';
 import { warnOfStart } from '../../shared/with-pool.js';
 import { launchForCommand, waitInForeground } from './foreground.js';
+import { isMountedByFstab, reserveMountpoint } from './reserve-mountpoint.js';
 
 export const mount = command('mount', 'mount a pool; returns when the mount is usable', {
   clusterName: 'first',
@@ -133,15 +134,16 @@ export async function checkMount(
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
     if (definition.cluster === undefined) await refuseMountedPool(folders, definition, { staysOpen: true });
+    const mountsAtBoot = asService || (await isMountedByFstab(pool, target));
     await checkMountpoint(target, nonEmpty).catch(async (error: unknown) => {
       // One late write at a shutdown must not keep the pool from starting at the next boot.
-      const isUsualPlace = asService && definition.lastMountpoint === target;
+      const isUsualPlace = mountsAtBoot && definition.lastMountpoint === target;
       if (!isUsualPlace || !isErrno(error, 'ENOTEMPTY')) throw error;
       if (await hasMountBelow(target)) throw error;
       await refuseBoundDirectories(target);
-      await recordHiddenFiles(folders, definition, target, (_level, message) => output.warning(message));
     });
     await refuseOverDisks(folders, resolve(mountpoint), target);
+    if (mountsAtBoot) await reserveMountpoint(context, definition, target, nonEmpty);
   }
   const unlock = asService ? unlockService : unlockPool;
   // On a node of a cluster, only the partition's leader decrypts.
@@ -202,40 +204,14 @@ async function refuseOverDisks(folders: Folders, path: string, physical: string)
   }
 }
 
-/** A mount point with more directories than this is taken for one that is in use. */
-const EMPTY_DIRECTORIES_MAX = 10_000;
-
 async function hasMountBelow(path: string): Promise<boolean> {
   const mounts = await mountTable();
   return mounts.some(({ mountpoint }) => mountpoint.startsWith(join(path, sep)));
 }
 
-/** Docker creates the directories of its volumes if they are missing. A mount hides nothing by covering those. */
-async function holdsFiles(path: string): Promise<boolean> {
-  if (await hasMountBelow(path)) return true;
-
-  const directories = [path];
-  for (const directory of directories) {
-    const listing = readdir(directory, { withFileTypes: true });
-    // A subdirectory that cannot be read may hold files.
-    const entries = directory === path ? await listing : await listing.catch(ignoreFailure);
-    if (entries === undefined) return true;
-    for (const entry of entries) {
-      if (!entry.isDirectory()) return true;
-      directories.push(join(directory, entry.name));
-      if (directories.length > EMPTY_DIRECTORIES_MAX) return true;
-    }
-  }
-  return false;
-}
-
 /** A bind mount of a directory in the bare mount point would keep writing to the disk below the pool. */
 async function refuseBoundDirectories(path: string): Promise<void> {
-  const table = await mountTable();
-  const holder = mountOf(table, path);
-  if (holder === undefined) return;
-  const inside = join(holder.root, relative(holder.mountpoint, path), sep);
-  const bound = table.find(({ device, root }) => device === holder.device && root.startsWith(inside));
+  const bound = await findBindMountBelow(path);
   if (bound !== undefined) {
     throw new OperatingError('EBUSY', `${bound.mountpoint} is a bind mount of a directory that the pool would cover`, {
       path,
@@ -246,7 +222,7 @@ async function refuseBoundDirectories(path: string): Promise<void> {
 
 /**
  * Requires a directory without files on which nothing is mounted. A dead daemon's mount is accepted, because the new
- * daemon removes it.
+ * daemon replaces it.
  */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
@@ -266,7 +242,8 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
       throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path, hint });
     }
     if (nonEmpty) return;
-    if (!(await holdsFiles(path))) return await refuseBoundDirectories(path);
+    const isInUse = (await hasMountBelow(path)) || (await holdsFiles(path));
+    if (!isInUse) return await refuseBoundDirectories(path);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       throw new OperatingError('ENOENT', 'the mount point does not exist', {

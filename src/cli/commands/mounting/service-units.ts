@@ -303,6 +303,8 @@ function serviceText(options: UnitOptions): string {
       mountpoint !== undefined && [
         '# Needed to see in /proc whether a program reads or writes, which some requests of the kernel do not say.',
         'CapabilityBoundingSet=CAP_SYS_PTRACE',
+        '# Needed to lock the mount point against writes while the pool is not mounted.',
+        'CapabilityBoundingSet=CAP_LINUX_IMMUTABLE CAP_FOWNER',
       ],
     '',
     '[Install]',

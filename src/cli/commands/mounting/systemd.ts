@@ -32,6 +32,8 @@ import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/co
 import { unitKeyOf } from './boot-keys.js';
 import { installHelpers, HELPER_FOLDER } from './install-helper.js';
 import { keptMountOptions, readInstalled, type Installed } from './installed-units.js';
+import { endPresetScrubs } from './preset-scrubs.js';
+import { releaseMountpoint, reserveForService } from './reserve-mountpoint.js';
 import { checkRunningService, enableService, LINGER_WARNING, scope, systemctl } from './service-control.js';
 import { unitsOf, fstabLine, type UnitOptions, type UnitKey } from './service-units.js';
 import { replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText } from './system.js';
@@ -39,8 +41,9 @@ import { replaceFile, mountsToWaitFor, ownCommand, fstabEntries, readText } from
 /** The service must use the same directories as this command. */
 const FOLDER_VARIABLES = ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR'];
 
+const isScrubOff = (calendar: string | undefined): boolean => calendar?.trim().toLowerCase() === 'off';
 /** The setting `scrub-interval` then starts the scrubs, if anything does. */
-const isNoScrub = (calendar: string): boolean => calendar.trim().toLowerCase() === 'off';
+const isNoTimer = (calendar: string): boolean => isScrubOff(calendar) || calendar.trim().toLowerCase() === 'daemon';
 
 export const systemd = noun(
   'systemd',
@@ -59,7 +62,7 @@ export const systemd = noun(
       '--enable': 'start the service now and at every boot',
       '--unit-dir <DIR>':
         'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)',
-      '--scrub <CALENDAR>': 'when to scrub, as a calendar event of systemd.time(7), or off (default: monthly)',
+      '--scrub <CALENDAR>': 'when to scrub: a calendar event of systemd.time(7), daemon or off (default: monthly)',
       '--credential <FILE>': 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"',
     },
     help: `
@@ -68,6 +71,10 @@ lines in /etc/fstab work.
 
 If the pool has units already, their mount options, key and scrub schedule stay
 until you give others.
+
+"--scrub daemon" installs no timer, and leaves the scrubs to the setting
+scrub-interval. "--scrub off" also turns that setting off, unless you have set
+it yourself.
 
 Example:
   ostraka systemd install photos /srv/photos --enable
@@ -88,7 +95,7 @@ Example:
     const options = await unitOptions(context, pool, mountpoint, choices);
     if (installed !== undefined) warnOfDropped(context, installed, options);
     const { service, timer } = unitNames(pool);
-    const hasTimer = !isNoScrub(options.scrubCalendar);
+    const hasTimer = !isNoTimer(options.scrubCalendar);
     const units = unitsOf(options)
       .filter(({ name }) => hasTimer || name !== timer)
       .map(({ name, text }) => ({ path: join(folder, name), text }));
@@ -99,10 +106,17 @@ Example:
     }
     if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
     await checkRunningService(output, installed, options, enable);
-    // The service comes last, because a service without a timer means "--scrub off" to the next installation.
+    // The service comes last, because a service without a timer means "--scrub daemon" to the next installation.
     for (const { path, text } of [...units].reverse()) await replaceFile(path, text, 0o644);
     for (const { path } of units) output.line(`wrote ${path}`);
     await recordSuccess(context, pool, 'systemd-install', { folder, mountpoint: options.mountpoint });
+    const formerMountpoint = installed?.mountpoint === options.mountpoint ? undefined : installed?.mountpoint;
+    if (formerMountpoint !== undefined) await releaseMountpoint(context, formerMountpoint);
+    // Units in another directory may be meant for another machine. Their first start locks the mount point.
+    if (options.mountpoint !== undefined && unitDir === undefined) {
+      const { nonEmpty } = parseMountOptions([options.mountOptions]);
+      await reserveForService(context, pool, options.mountpoint, nonEmpty);
+    }
     const helpers = ownUid() === 0 && unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
     for (const path of helpers) output.line(`wrote ${path}`);
 
@@ -119,6 +133,7 @@ Example:
       if (await isManaged()) await systemctl(['disable', '--now', timer]);
       await rm(join(folder, timer));
     }
+    if (isScrubOff(given.scrub)) await endPresetScrubs(context, pool);
 
     const started = hasTimer ? [service, timer] : [service];
     if (await isManaged()) await systemctl(['daemon-reload']);
@@ -229,7 +244,7 @@ export async function unitOptions(
   { options: optionLists, scrub: scrubCalendar = 'monthly', credential }: Choices,
 ): Promise<UnitOptions> {
   const { folders } = context;
-  const scrubDays = isNoScrub(scrubCalendar) ? undefined : await checkScrubCalendar(scrubCalendar);
+  const scrubDays = isNoTimer(scrubCalendar) ? undefined : await checkScrubCalendar(scrubCalendar);
   const physical = await pathResolver();
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
@@ -348,6 +363,7 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
     });
   }
 
+  const installed = await readInstalled(folder, name);
   const managed = await isManaged();
   // The timer goes first, so that it cannot start a unit that was just stopped.
   if (managed) {
@@ -357,6 +373,7 @@ async function uninstall(context: Context, name: string, unitDir: string | undef
     await rm(join(folder, unit), { force: true });
     output.line(`removed ${join(folder, unit)}`);
   }
+  if (installed?.mountpoint !== undefined) await releaseMountpoint(context, installed.mountpoint);
   await recordSuccess(context, name, 'systemd-uninstall', { folder });
   if (managed) await systemctl(['daemon-reload']);
   output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });

@@ -27,6 +27,7 @@ import { present } from '../../shared/values.js';
 import { closing, withDaemon } from '../../shared/with-pool.js';
 import { ignoreAbsent } from '../../../base/expected-errors.js';
 import { warnOfOtherProgram } from './service-control.js';
+import { lockAfterUnmount } from './reserve-mountpoint.js';
 
 /** The interval between progress notes. Most unmounts end before the first one. */
 const PROGRESS_INTERVAL_MS = 2000;
@@ -49,7 +50,9 @@ export const unmount = command(
 ).action(async ({ context, folders, pool, typedVerb }, { lazy = false }) => {
   // On a node of a cluster, "stop" is for the node and "unmount" for the mount.
   const stop = typedVerb === 'stop' ? stopDaemon : unmountPool;
-  await stop(context, await readDefinition(folders, pool), lazy);
+  const definition = await readDefinition(folders, pool);
+  await stop(context, definition, lazy);
+  if (definition.lastMountpoint !== null) await lockAfterUnmount(context, definition.lastMountpoint);
 });
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */

@@ -7,17 +7,19 @@ import {
   type DestroyResult,
 } from '../../../admin/offline/destroy-pool.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { refuse } from '../../../base/errors.js';
+import { orElse, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { resolvePlace } from '../../../data/disk/places.js';
 import { fstabLinesOf } from '../../../pool/config/fstab.js';
+import { findDefinition } from '../../../pool/config/pool-definition.js';
 import { unitNames, unitFolder } from '../../../pool/config/units.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';
+import { releaseMountpoint } from '../mounting/reserve-mountpoint.js';
 
 /** The most files of the user's that are named. `--json` lists them all. */
 const KEPT_SHOWN_MAX = 10;
@@ -73,8 +75,12 @@ cleans a disk that was removed from a pool.`,
       });
     },
   };
+  // The pool's definition may be damaged, or gone after an interruption.
+  const definition = await findDefinition(folders, name).catch(orElse(undefined));
+  const mountpoint = definition?.lastMountpoint ?? undefined;
   const result =
     disk === undefined ? await destroyPool(options) : await destroyLeftovers(options, disk.map(resolvePlace));
+  if (disk === undefined && mountpoint !== undefined) await releaseMountpoint(context, mountpoint);
   // Without --disk, the log is gone with the pool.
   await record('ok');
   const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };

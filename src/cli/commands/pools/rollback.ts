@@ -33,6 +33,7 @@ export const rollback = remoteCommand(
     help: `
 The command counts what has changed, and asks. It then takes a snapshot of the
 present, named before-rollback-TIME, so that a rollback to that one undoes it.
+That snapshot keeps excluded directories too, and stays until you delete it.
 
 Newer files, versions and buckets are REMOVED, renamed ones are moved back, and
 the others get the contents and the permissions that they had. No data is
@@ -57,6 +58,7 @@ exit code is then 1. If the command is interrupted, run it again.`,
     // The pool of partition 0 has the name of the cluster, which may stand for all partitions.
     const own = context.partitions === 'one' && pool === session.pool ? `${pool}.0` : pool;
     output.line(`To undo this, run: ostraka snapshot rollback ${own} ${present ?? ''}${only}`);
+    output.line('That snapshot keeps all present files, also those in excluded directories, until you delete it.');
     output.result({
       pool,
       snapshot: name,

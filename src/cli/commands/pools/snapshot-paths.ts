@@ -1,14 +1,16 @@
-/** What `snapshot restore` and `snapshot rollback` share: how they read paths, and how many they report. */
+/** What the commands on a pool's history share: how they read paths, and how many they report. */
 import { isAbsolute } from 'node:path';
 import { nodeMountpoint } from '../../../admin/client/node-mount-client.js';
 import { OperatingError } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { exists } from '../../../base/owned-files.js';
+import { parseCount } from '../../../base/values/number.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { readDefinition } from '../../../pool/config/pool-definition.js';
 import type { Session } from '../../shared/command.js';
-import { inPool } from '../../shared/path-on-pool.js';
+import { invalid } from '../../shared/parameters.js';
+import { inPool, lastMountpoint } from '../../shared/path-on-pool.js';
 import { askDaemon } from '../../shared/with-pool.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
@@ -21,6 +23,36 @@ export async function sourceNames(text: string, mountpoint: string | undefined, 
   if (control !== CONTROL_NAME) return names;
   if (snapshots === SNAPSHOTS_NAME && name === snapshot) return inside;
   throw new OperatingError('EINVAL', `${text} is not in snapshot "${snapshot}"`, { path: text });
+}
+
+async function namesAndSnapshot(session: Session, text: string): Promise<{ names: string[]; snapshot?: string }> {
+  const mountpoint = (await presentMountpoint(session)) ?? (await lastMountpoint(session));
+  const { names } = await inPool(text, mountpoint);
+  const [control, snapshots, snapshot, ...inside] = names;
+  const isInSnapshot = control === CONTROL_NAME && snapshots === SNAPSHOTS_NAME && snapshot !== undefined;
+  return isInSnapshot ? { names: inside, snapshot } : { names };
+}
+
+/**
+ * Returns a path of the pool, which may also be given in the directory of any snapshot. @throws OperatingError EINVAL
+ */
+export async function historyNames(session: Session, text: string): Promise<string[]> {
+  const { names } = await namesAndSnapshot(session, text);
+  return names;
+}
+
+/** Whoever gives a path in one snapshot does not expect the others to change. @throws OperatingError EINVAL */
+export async function purgedNames(session: Session, text: string): Promise<string[]> {
+  const { names, snapshot } = await namesAndSnapshot(session, text);
+  if (snapshot === undefined) return names;
+  throw new OperatingError('EINVAL', `the path is in snapshot "${snapshot}", but a purge changes all snapshots`, {
+    hint: `For that, give the path /${names.join('/')}. "ostraka snapshot delete" deletes one snapshot.`,
+  });
+}
+
+export function parseLimit(text: string, option: string, most: number): number {
+  const count = parseCount(text) ?? 0;
+  return count >= 1 && count <= most ? count : invalid(option, text, `Give a number from 1 to ${most}.`);
 }
 
 /** Returns the path that `--to` names. @throws OperatingError EINVAL */

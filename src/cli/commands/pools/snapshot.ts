@@ -11,29 +11,28 @@ import type {
   ListedSnapshot,
 } from '../../../admin/snapshots/reports.js';
 import { systemClock } from '../../../base/async/clock.js';
-import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
-import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { Progress } from '../../../engine/durability/jobs/progress.js';
 import type { RestoreProgress } from '../../../engine/namespace/api/snapshots.js';
-import { NO_SCHEDULE, PERIODS, type Schedule, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
-import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { forPartitions, type Show } from '../../shared/each-partition.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import type { Output, Cell } from '../../shared/output.js';
-import { parseUntil, invalid, poolPath } from '../../shared/parameters.js';
+import { parseUntil, poolPath } from '../../shared/parameters.js';
 import { lastMountpoint } from '../../shared/path-on-pool.js';
-import { scheduleText } from '../reports.js';
 import { formatTime, present } from '../../shared/values.js';
 import { rollback } from './rollback.js';
+import { exclude, find, include, versions } from './snapshot-history.js';
+import { purge } from './snapshot-purge.js';
 import { FAILURES_KEPT_MAX, ownName, presentMountpoint, sourceNames, targetNames } from './snapshot-paths.js';
+import { snapshotSchedule } from './snapshot-schedule.js';
 
 const SNAPSHOT = { '<POOL>': 'the pool', '<SNAPSHOT>': 'the snapshot' } as const;
+/** A line about what snapshots lack names this many of them. --json has all. */
+const NAMED_SNAPSHOTS_MAX = 3;
 const HEADINGS = ['SNAPSHOT', 'TAKEN', 'FREES', 'BY', 'HELD UNTIL'];
-
-const keeps = (unit: string) => ({ about: `keep a snapshot for each of this many ${unit}`, parse: parseKept });
 
 export const snapshot = noun('snapshot', 'keep, compare and restore earlier states of a pool', {
   help: `
@@ -56,6 +55,7 @@ Example:
     takes: {
       '<POOL>': 'the pool',
       '[SNAPSHOT]': 'its name; the default is the time in UTC, such as 2031-05-17T14-30-00Z',
+      '--complete': 'also keep the directories that are excluded from snapshots',
     },
     help: `
 The snapshot includes every file that was closed or synced before the command.
@@ -64,12 +64,13 @@ It is durable when the command returns.
 With --all, each partition takes a snapshot of the same name. They do not show
 exactly the same moment, and if one partition fails, the others keep theirs.`,
     examples: ['photos', 'photos before-upgrade'],
-  }).action((session, { snapshot: name }) => {
-    const request = { verb: 'snapshot-create', name } as const;
+  }).action((session, { snapshot: name, complete }) => {
+    const request = { verb: 'snapshot-create', name, complete } as const;
     const show: Show = async ({ output, pool }, client) => {
       const created = await client.request(request);
       output.result({ pool, ...created });
       output.line(`Created snapshot "${created.name}" of pool "${pool}".`);
+      if (created.excluded !== undefined) output.line(`It lacks the contents of ${created.excluded.join(', ')}.`);
     };
     return forPartitions(session, request, show, { isBrief: true });
   }),
@@ -86,6 +87,7 @@ redundancy. Data that several snapshots hold is counted for none of them.
     if (!all) {
       output.list(found, 'There are no snapshots. Take one with "ostraka snapshot create".', HEADINGS, rowOf, [2]);
     }
+    output.lines(gapLines(found));
     if (found.some(({ freed_bytes: freed }) => freed === null)) {
       output.warning('the space of some snapshots could not be counted. Run "ostraka check".');
     }
@@ -178,6 +180,11 @@ the exit code is then 1. If the command is interrupted, run it again.`,
     });
   }),
   rollback,
+  versions,
+  find,
+  exclude,
+  include,
+  purge,
   remoteCommand('delete', 'delete a snapshot, and free the space that only it holds', {
     clusterName: 'whole',
     takes: SNAPSHOT,
@@ -217,77 +224,8 @@ TIME is a date, a date and time, or a duration from now.`,
     await ask(request);
     output.line(`Snapshot "${name}" is held until ${formatTime(until)}.`);
   }),
-  remoteCommand('schedule', 'take and delete snapshots automatically', {
-    clusterName: 'whole',
-    takes: {
-      '<POOL>': 'the pool',
-      '--hourly <NUMBER>': keeps('hours'),
-      '--daily <NUMBER>': keeps('days'),
-      '--weekly <NUMBER>': keeps('weeks'),
-      '--monthly <NUMBER>': keeps('months'),
-      '--yearly <NUMBER>': keeps('years'),
-      '--off': 'end the schedule, and keep its snapshots',
-    },
-    help: `
-Without options, the command shows the schedule. A count that is not given stays
-unchanged, and 0 ends that kind of period.
-
-While the pool is mounted or served, the daemon takes a snapshot at the start of
-each period (in UTC), or as soon afterwards as it runs. The first is taken at
-once. One snapshot can serve several periods. Only periods that have a snapshot
-count, so downtime deletes nothing.
-
-The schedule deletes only snapshots that it took, and never a held one. Lowering
-a count deletes snapshots at once. --off keeps them all.`,
-    examples: ['photos --hourly 24 --daily 30 --monthly 12', 'photos --off'],
-  }).action(async ({ context, output, pool, open }, given) => {
-    const wanted = PERIODS.flatMap((period) => (given[period] === undefined ? [] : [[period, given[period]] as const]));
-    if (given.off && wanted.length > 0) refuse('EINVAL', '--off cannot be combined with a count');
-    let counts: ScheduleChange | undefined;
-    if (given.off) counts = NO_SCHEDULE;
-    else if (wanted.length > 0) counts = Object.fromEntries(wanted);
-    if (context.whole !== undefined) return scheduleAll(context, counts);
-
-    const request = { verb: 'snapshot-schedule', counts } as const;
-    const { schedule, failure, unmounted } = await open(
-      async (client, opened) => {
-        const answer = await client.request(request);
-        return { ...opened, ...answer };
-      },
-      { quiet: request },
-    );
-    printSchedule(output, { pool, ...schedule, failure }, counts !== undefined);
-    output.result({ pool, ...schedule });
-    if (scheduleText(schedule) !== '' && unmounted) {
-      output.note('The schedule runs only while the pool is mounted or served.');
-    }
-  }),
+  snapshotSchedule,
 ]);
-
-function printSchedule(
-  output: Output,
-  report: Schedule & { pool: string; failure: string | null },
-  changed: boolean,
-): void {
-  const { pool, failure, ...schedule } = report;
-  const text = scheduleText(schedule);
-  output.line(text === '' ? `Pool "${pool}" has no snapshot schedule.` : `Pool "${pool}" keeps ${text} snapshots.`);
-  if (failure === null) return;
-  output.warning(`the schedule failed, and will be retried: ${failure}`);
-  if (changed) process.exitCode = exitCodes.failed.code;
-}
-
-async function scheduleAll(session: Session, counts: ScheduleChange | undefined): Promise<void> {
-  // The default comes first, so that a partition that is added meanwhile gets the change in one way or the other.
-  if (counts !== undefined) await session.send({ verb: 'snapshot-schedule-default', counts });
-  const request = { verb: 'snapshot-schedule', counts } as const;
-  const show: Show = async ({ output, pool }, client) => {
-    const { schedule, failure } = await client.request(request);
-    output.result({ ...schedule, failure });
-    printSchedule(output, { pool, ...schedule, failure }, counts !== undefined);
-  };
-  await forPartitions(session, request, show, { isBrief: true });
-}
 
 interface PartitionList {
   readonly pool: string;
@@ -345,13 +283,6 @@ async function whereFound(
   if (!wasFound) process.exitCode ??= exitCodes.missing.code;
 }
 
-function parseKept(text: string, option: string): number {
-  const count = parseCount(text) ?? Infinity;
-  return count <= SCHEDULE_COUNT_MAX
-    ? count
-    : invalid(option, text, `Give the number of snapshots to keep, from 0 to ${SCHEDULE_COUNT_MAX}.`);
-}
-
 function rowOf(listed: ListedSnapshot): Cell[] {
   const { name, created_at: created, freed_bytes: freed, scheduled, held_until: held, base_of: backup } = listed;
   const taker = scheduled ? 'schedule' : 'command';
@@ -362,6 +293,23 @@ function rowOf(listed: ListedSnapshot): Cell[] {
     backup === undefined ? taker : `backup ${backup} (base)`,
     held === null ? null : formatTime(held),
   ];
+}
+
+/** Returns a line for each path that some snapshots lack on purpose. */
+function gapLines(snapshots: readonly ListedSnapshot[]): string[] {
+  const lacking = new Map<string, string[]>();
+  for (const { name, excluded = [], purges = [] } of snapshots) {
+    const gaps = excluded.map((path) => `The contents of ${path} are excluded`);
+    for (const { path, at, state } of purges) {
+      const verb = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' }[state];
+      gaps.push(path === null ? `An unknown path ${verb}` : `${path} ${verb} (${formatTime(at)})`);
+    }
+    for (const gap of gaps) lacking.set(gap, [...(lacking.get(gap) ?? []), name]);
+  }
+  return [...lacking].map(([gap, names]) => {
+    const range = `${plural(names.length, 'snapshot')}, "${names[0] ?? ''}" to "${names.at(-1) ?? ''}"`;
+    return `${gap} from ${names.length > NAMED_SNAPSHOTS_MAX ? range : `"${names.join('", "')}"`}.`;
+  });
 }
 
 /** Returns all snapshots, oldest first. */
@@ -418,7 +366,8 @@ function differenceLine({ change, type, path, from }: DifferenceReport): string 
 async function diff(output: Output, client: Client, from: string, to: string | undefined): Promise<void> {
   let count = 0;
   try {
-    for await (const { items, done } of taskPages(client, { verb: 'snapshot-diff', from, to })) {
+    for await (const { items, state, done } of taskPages(client, { verb: 'snapshot-diff', from, to })) {
+      if (done && state !== null) output.warning(`not compared, because excluded: ${state.excluded.join(', ')}`);
       output.jsonItems(items, count, done);
       output.lines(items.map(differenceLine));
       count += items.length;

@@ -9,8 +9,8 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { refuse, asOperatingError } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
-import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
+import { kindOf, refuseUnused } from '../../../copies/backup/destinations/kinds.js';
 import { ownUid } from '../../../pool/config/folders.js';
 import { readReceivers, type Receiver } from '../../../admin/monitoring/alerts/receivers.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
@@ -18,11 +18,12 @@ import { fstabLinesOf } from '../../../pool/config/fstab.js';
 import { unitNames, unitFolder, isManaged, startsAtBoot } from '../../../pool/config/units.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
+import type { Session } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
-import { refuseKey } from '../backups/places.js';
 import { parseSmtpServer } from '../monitoring/mail-options.js';
 import { LINGER_WARNING } from '../mounting/service-control.js';
 import { isOff, type Answers, type Present, parseSnapshots } from './setup-questions.js';
+import { offerRestore } from './setup-restore.js';
 
 const BACKUP_NAME = 'daily';
 const BACKUP_KEEP = 'daily=30,monthly=12';
@@ -108,7 +109,7 @@ async function mountStep(
   if (runs) commands.push(ostraka('unmount', name));
   // A unit that exists may have options of its own.
   if (hasUnit) commands.push(run('systemctl', ...scope, 'enable', '--now', service));
-  else commands.push(ostraka('systemd', 'install', name, mount, '--scrub', 'off', '--enable', ...key));
+  else commands.push(ostraka('systemd', 'install', name, mount, '--scrub', 'daemon', '--enable', ...key));
   // `systemd install` gives this warning itself.
   if (hasUnit && !(await startsAtBoot())) output.warning(LINGER_WARNING);
   return { title: 'Mount it, now and at every boot', commands: runs && isEnabled ? [] : commands, isEssential: true };
@@ -218,25 +219,29 @@ async function usualKeyFile({ folders, output }: Context, pool: string, present:
 }
 
 /** It never changes a backup, because another retention would delete its points. */
-async function backupStep(
-  context: Context,
-  { name, backup, backupKeyFile }: Answers,
-  present: Present['backups'],
-): Promise<Step> {
+async function backupStep(session: Session, answers: Answers, present: Present['backups']): Promise<Step> {
+  const { name, backup, backupKeyFile } = answers;
   const title = 'Back up every day';
-  const address = backup === undefined ? undefined : normaliseDestination(backup);
-  if (address === undefined || present.some(({ target }) => target === address)) return { title, commands: [] };
-  if (isSshAddress(address)) refuseKey(backupKeyFile);
-  const key = isSshAddress(address)
-    ? undefined
-    : resolve(backupKeyFile ?? (await usualKeyFile(context, name, present)));
+  if (backup === undefined) return { title, commands: [] };
+  const address = normaliseDestination(backup);
+  const isDefined = present.some(({ target }) => target === address);
+  if (isDefined && answers.restore !== true) return { title, commands: [] };
+
+  const kind = kindOf(address);
+  refuseUnused(kind, { keyFile: backupKeyFile });
+  const key = kind.needsKey ? resolve(backupKeyFile ?? (await usualKeyFile(session, name, present))) : undefined;
+  const makeKey = key === undefined ? [] : await keyForBackup(address, key);
+  const { restore, isDeclined } = await offerRestore(session, answers, address, key);
   let own = BACKUP_NAME;
   for (let number = 2; present.some((each) => each.name === own); number++) own = `${BACKUP_NAME}-${number}`;
 
-  const schedule = ['--every', '1d', '--keep', BACKUP_KEEP];
-  const add = ostraka('backup', 'add', name, own, '--to', address, ...schedule, ...option('--backup-key-file', key));
-  const makeKey = key === undefined ? [] : await keyForBackup(address, key);
-  return { title, commands: [...makeKey, add] };
+  const options = ['--to', address, '--every', '1d', '--keep', BACKUP_KEEP, ...option('--backup-key-file', key)];
+  // Setup has asked already, or must ask nothing.
+  const asksNothing = isDeclined || (answers.yes !== undefined && session.output.interactive);
+  if (asksNothing) options.push('--no-restore');
+  const add = isDefined ? [] : [ostraka('backup', 'add', name, own, ...options)];
+  if (restore === undefined) return { title, commands: [...makeKey, ...add] };
+  return { title: 'Restore the files, and back up every day', commands: [ostraka(...restore), ...add] };
 }
 
 function consoleStep(
@@ -254,7 +259,7 @@ function consoleStep(
 }
 
 /** @param backups those that the pool has */
-export async function planOf(context: Context, answers: Answers, backups: Present['backups']): Promise<Step[]> {
+export async function planOf(context: Session, answers: Answers, backups: Present['backups']): Promise<Step[]> {
   const { name, scrub } = answers;
   const steps = [
     await poolStep(context, answers),

@@ -3,9 +3,9 @@ import { resolve } from 'node:path';
 import { asOperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { parseCode } from '../../../base/values/code.js';
-import { normaliseDestination } from '../../../copies/backup/open-destination.js';
-import type { BackupReport } from '../../../copies/backup/backup-report.js';
-import { parseCounts } from '../../../copies/backup/retention.js';
+import { normaliseDestination } from '../../../copies/backup/destinations/open-destination.js';
+import type { BackupReport } from '../../../copies/backup/common/backup-report.js';
+import { parseCounts } from '../../../copies/backup/common/retention.js';
 import { DEFAULT_CONSOLE_LISTEN } from '../../../pool/config/console-settings.js';
 import {
   checkPoolName,
@@ -46,6 +46,8 @@ export const SETUP_OPTIONS = {
   '--no-alert': 'send no alerts',
   '--backup <ADDRESS>': 'back up daily to this directory, ssh:// or s3:// address',
   '--backup-key-file <FILE>': "the backup's key; a new one is written if the file does not exist",
+  '--restore': 'first restore the files that another pool has backed up to that address',
+  '--no-restore': 'do not look for such files',
   '--console <ADDRESS:PORT>': 'serve the web console here',
   '--console-password-file <FILE>': 'the password with which "admin" signs in to it',
   '--dry-run': 'show the plan, and change nothing',
@@ -72,7 +74,7 @@ type Settle = <T>(
   read?: (answer: string) => string,
 ) => Promise<T>;
 
-function settler({ output }: Context, asks: boolean): Settle {
+export function settler({ output }: Context, asks: boolean): Settle {
   return async (given, question, usual, check, read = (answer) => answer) => {
     if (given !== undefined || !asks) return check(given ?? usual);
     const prompt = usual === '' ? `${question}: ` : `${question} [${usual}]: `;
@@ -96,7 +98,7 @@ export function parseSnapshots(text: string): Partial<Schedule> {
   return counts;
 }
 
-function yesOrNo(text: string): boolean {
+export function yesOrNo(text: string): boolean {
   if (/^y(es)?$/i.test(text)) return true;
   if (isOff(text)) return false;
   return refuse('EINVAL', 'answer yes or no');
@@ -269,6 +271,7 @@ export async function answersOf(
     ),
   );
   if (backup === undefined && given.backupKeyFile !== undefined) refuse('EINVAL', '--backup-key-file needs --backup');
+  if (backup === undefined && given.restore === true) refuse('EINVAL', '--restore needs --backup');
 
   const usual = given.yes && given.consolePasswordFile === undefined ? 'none' : DEFAULT_CONSOLE_LISTEN;
   const console = await unlessPresent(given.console, existing?.console !== undefined, () =>

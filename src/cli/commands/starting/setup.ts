@@ -26,10 +26,11 @@ async function inspect(session: Session, { name }: PoolDefinition): Promise<Pres
   const work: Work<Present> = async (client) => {
     const { schedule } = await client.request({ verb: 'snapshot-schedule' });
     const { settings } = await client.request({ verb: 'settings', settings: {} });
+    const { is_preset: isPreset } = await client.request({ verb: 'scrub-schedule' });
     const { backups } = await client.request({ verb: 'backup-list' });
     return {
       snapshots: activePeriods(schedule).length > 0,
-      scrub: settings?.scrubIntervalMs !== undefined,
+      scrub: settings?.scrubIntervalMs !== undefined && isPreset !== true,
       alerts: receivers.length > 0,
       backups,
     };
@@ -72,6 +73,9 @@ export const setup = command('setup', 'set up a pool with its mount, scrubs, sna
 On a terminal, the command asks for what the options leave open. It then shows
 its plan as ordinary commands, and runs them once you agree. It formats nothing:
 mount the disks first.
+
+If the address after --backup holds the files of another pool, such as one that
+was lost, the command offers to restore them before the first backup.
 
 For a pool that exists, it adds what is missing. Run it again after a failure.`,
   examples: ['', 'nas --disk /mnt/{a,b,c} --mail root --backup /mnt/usb/nas --yes'],

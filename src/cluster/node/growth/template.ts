@@ -3,7 +3,7 @@
  * and the backups of the whole cluster.
  */
 import { Buffer } from 'node:buffer';
-import { type Backup, Definitions } from '../../../copies/backup/definitions.js';
+import { type Backup, Definitions } from '../../../copies/backup/common/definitions.js';
 import { partAddress } from '../../../copies/backup/transfer/part-address.js';
 import { systemClock } from '../../../base/async/clock.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
@@ -13,7 +13,7 @@ import type { TargetRow } from '../../../metadata/index/schema/outbox-rows.js';
 import type { OwnerId } from '../../../metadata/index/schema/quota-row.js';
 import { settingsRevisionKey } from '../../../metadata/index/schema/pool-rows.js';
 import type { ClassDefinition } from '../../../engine/rewriting/classes/pool-classes.js';
-import { scheduleKey } from '../../../pool/jobs/snapshot-scheduler.js';
+import { budgetKey, scheduleKey } from '../../../pool/jobs/snapshot-scheduler.js';
 import type { Pool } from '../../../pool/pool.js';
 import type { SharedWithLeader } from '../partition/shared-settings.js';
 
@@ -24,9 +24,10 @@ interface Template {
   readonly quotas: ReadonlyMap<OwnerId, { readonly bytesMax: number | null; readonly inodesMax: number | null }>;
   /** Their field `access` is not sealed, because each partition has its own key. */
   readonly targets: readonly TargetRow[];
-  /** An earlier release sends neither of these. The schedule is as its row has it. */
+  /** An earlier release sends none of these. The schedule and its budget are as their rows have them. */
   readonly backups?: readonly Backup[];
   readonly schedule?: Uint8Array | undefined;
+  readonly budget?: Uint8Array | undefined;
 }
 
 async function read(
@@ -43,8 +44,9 @@ async function read(
 
   const quotas = [...namespace.metadataStore.ownerQuotas.rows];
   const { defined } = namespace.classes;
-  // A new pool would delete idle uploads, which a cluster from an earlier release keeps.
-  const settings = { uploadExpiryDays: defaultSettings.uploadExpiryDays, ...settingsStore.stored };
+  // A new pool would delete idle uploads and scrub, which a cluster from an earlier release does not.
+  const { uploadExpiryDays, scrubIntervalMs } = defaultSettings;
+  const settings = { uploadExpiryDays, scrubIntervalMs, ...settingsStore.stored };
   const groups = new Map(diskSet.membership.members.map(({ number }) => [number, defined.groupOf(number)]));
   const classes = defined.areUsed ? defined.all() : [];
   const limits = new Map(
@@ -68,7 +70,8 @@ async function read(
   const allBackups = await new Definitions(index, secrets).all();
   const backups = allBackups.filter(({ whole, target }) => whole !== undefined && target.sealed === undefined);
   const schedule = withSchedule ? await index.get(scheduleKey()) : undefined;
-  return { settings, groups, classes, quotas: limits, targets, backups, schedule };
+  const budget = withSchedule ? await index.get(budgetKey()) : undefined;
+  return { settings, groups, classes, quotas: limits, targets, backups, schedule, budget };
 }
 
 /** Returns a new partition's part of a backup of the whole cluster, without the history of partition 0. */
@@ -94,7 +97,7 @@ function backupFor(partition: number, backup: Backup): Backup {
 async function apply(
   pool: Pool,
   partition: number,
-  { settings, groups, classes, quotas, targets, backups = [], schedule }: Template,
+  { settings, groups, classes, quotas, targets, backups = [], schedule, budget }: Template,
 ): Promise<void> {
   const { namespace, secrets, diskSet, index } = pool;
   await pool.changeSettings(settings);
@@ -109,6 +112,7 @@ async function apply(
   }
   for (const backup of backups) await new Definitions(index, secrets).put(backupFor(partition, backup));
 
+  if (budget !== undefined) await index.transact((tx) => tx.put(budgetKey(), Buffer.from(budget)));
   if (schedule !== undefined) await index.transact((tx) => tx.put(scheduleKey(), Buffer.from(schedule)));
   await index.durable();
 }

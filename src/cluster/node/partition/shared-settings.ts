@@ -29,13 +29,15 @@ import {
   type ReceiverEdit,
   type ReceiverList,
 } from '../../../admin/monitoring/alerts/receivers.js';
-import { scheduleReportSchema } from '../../../admin/monitoring/api/status-report.js';
+import { budgetSchema, scheduleReportSchema } from '../../../admin/monitoring/api/status-report.js';
+import { type BudgetChange, changedBudget } from '../../../pool/jobs/snapshot-budget.js';
 import {
   changedSchedule,
   NO_SCHEDULE,
   type Schedule,
   type ScheduleChange,
 } from '../../../pool/jobs/snapshot-schedule.js';
+import { budgetOfInherited, type InheritedSchedule } from '../../../pool/jobs/snapshot-scheduler.js';
 import type { Scope } from '../../../pool/config/cluster-settings.js';
 
 const S3 = 's3';
@@ -123,20 +125,28 @@ export function changeSharedReceivers(
   });
 }
 
-function sharedSchedule({ settings }: Registry): Schedule | undefined {
+const sharedScheduleSchema = v.object({ ...scheduleReportSchema.entries, budget: v.optional(budgetSchema) });
+
+function sharedSchedule({ settings }: Registry): InheritedSchedule | undefined {
   const stored = settings.get(SCHEDULE);
-  return stored === undefined ? undefined : decodeRecord(scheduleReportSchema, stored);
+  return stored === undefined ? undefined : decodeRecord(sharedScheduleSchema, stored);
 }
 
-export function changeSharedSchedule(kv: KeyValueStore, counts: ScheduleChange): Promise<Schedule> {
+export function changeSharedSchedule(
+  kv: KeyValueStore,
+  counts: ScheduleChange,
+  budgetChange: BudgetChange = {},
+): Promise<Schedule> {
   return change(kv, SCHEDULE, (registry) => {
-    const result = changedSchedule(sharedSchedule(registry) ?? NO_SCHEDULE, counts);
-    return { result, value: encodeRecord(result) };
+    const present = sharedSchedule(registry) ?? NO_SCHEDULE;
+    const result = changedSchedule(present, counts);
+    const budget = changedBudget(budgetOfInherited(present), budgetChange);
+    return { result, value: encodeRecord({ ...result, budget }) };
   });
 }
 
 export interface SharedWithLeader extends ClusterAlerts {
-  readonly schedule: () => Schedule | undefined;
+  readonly schedule: () => InheritedSchedule | undefined;
   readonly scope: () => Scope;
 }
 

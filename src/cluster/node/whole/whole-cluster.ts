@@ -48,6 +48,7 @@ import type {
   Place,
 } from '../../../admin/monitoring/api/whole-cluster.js';
 import { mergePages } from '../../../admin/monitoring/audit/merge-pages.js';
+import type { BudgetChange } from '../../../pool/jobs/snapshot-budget.js';
 import type { Schedule, ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { changeSharedReceivers, changeSharedSchedule, sharedReceivers } from '../partition/shared-settings.js';
 import { clusterStatus } from './cluster-status.js';
@@ -223,8 +224,8 @@ export class WholeClusterService implements WholeCluster {
     });
   }
 
-  changeSchedule(counts: ScheduleChange): Promise<Schedule> {
-    return changeSharedSchedule(this.options.kv, counts);
+  changeSchedule(counts: ScheduleChange, budget?: BudgetChange): Promise<Schedule> {
+    return changeSharedSchedule(this.options.kv, counts, budget);
   }
 
   /** The view may not have the latest change yet. */

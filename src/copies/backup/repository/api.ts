@@ -169,6 +169,8 @@ export interface Checked {
   /** The objects that were written again, and those for which that has failed. */
   readonly repaired: number;
   readonly unrepaired: number;
+  /** The newest point restores, but needs a damaged pack that could not be written again. */
+  readonly reliesOnDamage?: boolean;
   /** The store has refused to serve some of the damaged objects, and may still have them intact. */
   readonly mayReturn?: boolean;
   /** Names the objects that are still damaged. The list is bounded. */
@@ -215,6 +217,8 @@ export interface Repository {
    * transfer, also with no points. With `isThorough`, it frees whatever it can.
    */
   expire(points: readonly Expiring[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
+  /** Whether a run has work even without changes: it must extend the retention of Object Lock, or free space. */
+  needsUpkeep(): Promise<boolean>;
   /** Also repairs what it can. */
   check(options?: CheckOptions): Promise<Checked>;
   /** Returns the findings of the last `check`, brought up to date with any `expire` since. */

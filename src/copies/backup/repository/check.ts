@@ -78,6 +78,8 @@ export class Check {
   readonly #suspects: Suspects;
   /** The packs that the next check must read again. */
   readonly #remainingSuspects = new Suspects();
+  /** The packs whose repair has failed. */
+  readonly #unrepairedPacks = new Suspects();
   readonly #damage: DamagedPoints;
   #inventory = new Inventory(0);
   /** The packs up to this run are listed as they were when they were last examined. */
@@ -155,10 +157,21 @@ export class Check {
       problems: [...this.#problems],
       // An object that the store has refused to serve may still be intact.
       mayReturn: refused.length > 0,
+      ...((await this.#needsUnrepaired(state.points.get(newestRun)?.tree.root)) && { reliesOnDamage: true }),
       repaired: this.#repaired,
       unrepaired: this.#unrepaired,
       readBytes: objects.traffic.fetchedBytes - before,
     };
+  }
+
+  /** Whether a tree needs a pack whose repair has failed. */
+  async #needsUnrepaired(root: string | undefined): Promise<boolean> {
+    const { ids } = this.#unrepairedPacks;
+    if (root === undefined || ids.size === 0) return false;
+    for await (const marks of Marks.passes(this.store, [root], { onFailure: this.#reportDamage })) {
+      if ([...ids].some((id) => marks.packs.has(id))) return true;
+    }
+    return false;
   }
 
   #report(problem: string): void {
@@ -242,8 +255,8 @@ export class Check {
       } else {
         await inParallel(due, INSPECTIONS_MAX, async (pack) => {
           for (const object of pack.generations.slice(-METADATA_COPIES)) {
-            const { isIntact } = await packs.inspect(object);
-            if (isIntact) continue;
+            const intact = await packs.openIfIntact(object);
+            if (intact !== undefined) continue;
             this.#suspects.add(pack.id);
             isClean = false;
           }
@@ -342,22 +355,18 @@ export class Check {
     if (generations.length < copies) return false;
     if (!reads && runOf(id) <= this.#unchangedRun) return true;
     for (const object of generations.slice(-copies)) {
-      const pack = reads ? await this.#readIfIntact(object) : await packs.tryToOpen(object);
+      const pack = reads ? await packs.openIfIntact(object) : await packs.tryToOpen(object);
       if (pack === undefined || object.isArchived === true) return false;
       if (!hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) return false;
     }
     return true;
   }
 
-  async #readIfIntact(object: ListedPack['generations'][number]) {
-    const inspection = await this.store.packs.inspect(object);
-    return inspection.isIntact ? inspection.pack : undefined;
-  }
-
   readonly #afterRepair = (id: PackId, { lacking, isRewritten, failure }: Repaired): void => {
     const what = `the backup's pack ${packPrefix(id)}`;
     if (isRewritten) this.#repaired++;
     if (failure !== undefined) this.#reportUnrepaired(`${what} needs a repair, which has failed: ${failure}`);
+    if (failure !== undefined) this.#unrepairedPacks.add(id);
     if (failure === undefined && lacking.length === 0) return;
     this.#remainingSuspects.add(id);
     if (failure !== undefined || this.options.sources === undefined) this.#newFindings.isSettled = false;

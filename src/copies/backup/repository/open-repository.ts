@@ -201,6 +201,11 @@ function repositoryOf(
     definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
     barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreFailure),
     expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
+    async needsUpkeep() {
+      const { head } = await log.load();
+      const isSwept = head?.garbage === 'none' && head.sweep === undefined && head.checkpoint === undefined;
+      return objects.protection.hasLock || !isSwept;
+    },
     check(options = {}) {
       const suspects = [...(options.suspects ?? []), ...store.packs.suspects];
       store.packs.suspects.clear();

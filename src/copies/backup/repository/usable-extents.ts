@@ -59,7 +59,9 @@ export class UsableExtents {
     if (pack !== undefined && hasWholeSize(pack, object)) return pack.ranges;
 
     const { isIntact, readable } = await packs.inspect(object);
-    if (!isIntact) packs.suspect(id);
-    return readable;
+    if (isIntact) return readable;
+    // What is still readable in it may have used up its parity.
+    packs.suspect(id);
+    return [];
   }
 }

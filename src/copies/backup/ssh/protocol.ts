@@ -57,7 +57,9 @@ export type Reply = Infer<typeof replySchema>;
 
 export const helloSchema = v.object({
   /** Those of the directory, oldest first. `snapshot` is the name of the snapshot that holds one. */
-  states: v.array(v.object({ state: treeStateSchema, snapshot: words, isReceived: flag })),
+  states: v.array(
+    v.object({ state: treeStateSchema, snapshot: words, isReceived: flag, purged: v.optional(v.array(words)) }),
+  ),
   /** The state that the directory shows, if it is a mirror. */
   holds: v.optional(treeStateSchema),
   interrupted: v.optional(transferSchema),
@@ -87,6 +89,8 @@ export const openedSchema = v.object({
   barriers: v.optional(barriersSchema),
   /** An earlier release ignores `included`, and does not send this. */
   isLimited: v.optional(flag),
+  /** The state has no file at all. An earlier release does not tell. */
+  isEmpty: v.optional(flag),
 });
 export type Opened = Infer<typeof openedSchema>;
 export const checkedSchema = v.object({ readBytes: whole, problems: sentences, missing });

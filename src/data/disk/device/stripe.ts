@@ -35,6 +35,8 @@ export interface ShardRecord {
   readonly seed: number;
   /** The digest that the shard must have, if it is known. A shard with another digest is neither read nor written. */
   readonly digest?: number | undefined;
+  /** A store must answer `fetch` from its disks, and not from its memory. */
+  readonly uncached?: boolean;
 }
 
 /**

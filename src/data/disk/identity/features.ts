@@ -32,6 +32,7 @@ export const OPTIONAL_FEATURES = [
   'loans',
   'event-metadata',
   'origins',
+  'partial-snapshots',
 ] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 

@@ -3,7 +3,10 @@
  * keys implement it.
  */
 import type { StoreSpace } from '../../../base/data/store-space.js';
-import type { OperatingError } from '../../../base/errors.js';
+import { OperatingError } from '../../../base/errors.js';
+
+/** A setting of a store that may be harmful, but could not be understood. It warns, and refuses nothing. */
+export class UnclearSetting extends OperatingError {}
 
 export interface ListedObject {
   /** Relative to the store's prefix, like every key here. */

@@ -9,7 +9,7 @@ import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../
 import { KiB } from '../../../base/limits.js';
 import { STORE_RECORD_BYTES_MAX } from '../limits.js';
 import { partKey, PARTS_PREFIX } from './catalog-format.js';
-import type { ObjectClient } from './object-client.js';
+import { type ObjectClient, UnclearSetting } from './object-client.js';
 
 /** The large object repeats a random block of this size. It is odd, so that the bytes at a wrong offset differ. */
 const BLOCK_BYTES = 4 * KiB + 1;
@@ -40,7 +40,7 @@ class Trial {
     await this.#step('writing', () => client.create(small, [this.#block]));
     await this.#step('reading what was written', async () => this.#block.equals(await client.read(small)));
     // A store that hides its settings shows its versioning only in the answer to a write.
-    await checkSettings(client);
+    const warnings = await checkSettings(client);
     await this.#step(`writing ${content.length} bytes`, () => client.create(large, [content]));
     const wanted = content.subarray(RANGE.offset, RANGE.offset + RANGE.bytes);
     await this.#step('reading a range', async () => wanted.equals(await client.read(large, RANGE)));
@@ -58,8 +58,9 @@ class Trial {
       await client.delete(keys);
       return (await this.#list()) === '';
     });
-    if (hasConditions) return [];
+    if (hasConditions) return warnings;
     return [
+      ...warnings,
       `the store ${client.address} ignores conditional writes, so it cannot stop a second machine from overwriting the pool's data.`,
     ];
   }
@@ -103,9 +104,12 @@ class Trial {
   }
 }
 
-async function checkSettings(client: ObjectClient): Promise<void> {
+/** Resolves with warnings. */
+async function checkSettings(client: ObjectClient): Promise<string[]> {
   const harmful = await client.harmfulSetting?.();
-  if (harmful !== undefined) throw harmful;
+  if (harmful === undefined) return [];
+  if (harmful instanceof UnclearSetting) return [`at the store ${client.address}, ${harmful.message}.`];
+  throw harmful;
 }
 
 /**

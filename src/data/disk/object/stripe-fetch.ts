@@ -52,8 +52,7 @@ export class StripeFetch {
     memory: ReadMemory,
   ) {
     this.#geometry = geometry;
-    const allowsCache = true;
-    this.#readers = records.map((record) => new RecordReader(record, geometry.shardBytes, memory, allowsCache));
+    this.#readers = records.map((record) => new RecordReader(record, geometry.shardBytes, memory, !record.uncached));
     this.#wanted = wantedFrames(geometry.shardBytes, offset, out);
   }
 

@@ -31,6 +31,11 @@ export class AnswerElement {
   }
 }
 
+export function dateMsOf(text: string | undefined): number | undefined {
+  const ms = Date.parse(text ?? '');
+  return Number.isNaN(ms) ? undefined : ms;
+}
+
 const makeElement = (name: string, text: string, children: readonly AnswerElement[]): AnswerElement =>
   new AnswerElement(name, text, children);
 

@@ -2,22 +2,20 @@
  * Finds the settings of a bucket that could destroy a backup or make it unreadable. A setting that the store refuses to
  * show is reported.
  */
-import {
-  GetBucketLifecycleConfigurationCommand,
-  GetBucketVersioningCommand,
-  GetObjectLockConfigurationCommand,
-  HeadObjectCommand,
-  type HeadObjectOutput,
-  type IntelligentTieringConfiguration,
-  type LifecycleRule,
-  ListBucketIntelligentTieringConfigurationsCommand,
-  ListObjectsV2Command,
-  type ObjectLockConfiguration,
-  type S3Client,
-} from '@aws-sdk/client-s3';
+import type { IncomingHttpHeaders } from 'node:http';
 import { MiB } from '../../../base/limits.js';
-import { askSetting, type BucketPlace, expiresObjects, scopeOf, type Setting } from './bucket-settings.js';
-import { isArchive } from './listed.js';
+import type { AnswerElement } from './answers.js';
+import type { BucketHttp } from './bucket-http.js';
+import {
+  askSetting,
+  type BucketLock,
+  type BucketPlace,
+  deletesAfterRetention,
+  lockOf,
+  refusedSetting,
+  type Setting,
+} from './bucket-settings.js';
+import { type LifecycleRule, lifecycleRulesOf, scopeOf } from './lifecycle-rules.js';
 import type { Requests } from './requests.js';
 import type { Risk } from './versioned-client.js';
 
@@ -27,37 +25,40 @@ const STEMS = [HEADER_STEM, 'log/', 'packs/'];
 /** No object of a backup is nearly this large. */
 const OBJECT_BYTES_MAX = 256 * MiB;
 
+interface Tiering {
+  readonly id: string;
+  readonly prefixes: readonly string[];
+}
+
 export interface BucketSettings {
   readonly isVersioned: Setting<boolean>;
   readonly rules: Setting<readonly LifecycleRule[]>;
-  readonly lock: Setting<ObjectLockConfiguration>;
+  readonly lock: Setting<BucketLock>;
   /** It is read only if objects can get into that class. */
-  readonly tiering: Setting<readonly IntelligentTieringConfiguration[]>;
-  /** What the store says about the backup's header, which shows the effect of settings that cannot be read. */
-  readonly sample: HeadObjectOutput | undefined;
+  readonly tiering: Setting<readonly Tiering[]>;
+  readonly deletesAfterRetention: Setting<boolean>;
+  /** The headers of the backup's header, which show the effect of settings that cannot be read. */
+  readonly sample: IncomingHttpHeaders | undefined;
 }
 
 const certain = (message: string): Risk => ({ isCertain: true, message });
 const possible = (message: string): Risk => ({ isCertain: false, message });
 
-function reaches(scope: string | undefined, prefix: string): boolean {
-  return (
-    scope !== undefined && STEMS.some((stem) => (prefix + stem).startsWith(scope) || scope.startsWith(prefix + stem))
-  );
+function reaches({ prefixes }: Pick<LifecycleRule, 'prefixes'>, prefix: string): boolean {
+  const stems = STEMS.map((stem) => prefix + stem);
+  return prefixes.some((scope) => stems.some((stem) => stem.startsWith(scope) || scope.startsWith(stem)));
 }
 
 function rulesFor(rules: BucketSettings['rules'], prefix: string): LifecycleRule[] {
-  const leastBytes = ({ Filter }: LifecycleRule): number =>
-    Filter?.ObjectSizeGreaterThan ?? Filter?.And?.ObjectSizeGreaterThan ?? 0;
-  return rules === 'unknown'
-    ? []
-    : (rules ?? []).filter((rule) => reaches(scopeOf(rule), prefix) && leastBytes(rule) < OBJECT_BYTES_MAX);
+  if (rules === undefined || rules === 'unknown') return [];
+  return rules.filter((rule) => reaches(rule, prefix) && rule.leastBytes < OBJECT_BYTES_MAX);
 }
 
 function lifecycleRisks({ rules, isVersioned, lock, sample }: BucketSettings, prefix: string): Risk[] {
   const remedy = 'Remove the rule, or limit it to other prefixes.';
   const expiring = `expires the backup's objects, although even the newest point needs old ones. ${remedy} Use --keep to expire points.`;
-  if (rules === 'unknown' && sample?.Expiration?.includes('expiry-date') === true) {
+  const isHidden = rules === 'unknown' || rules === undefined;
+  if (isHidden && sample?.['x-amz-expiration']?.includes('expiry-date') === true) {
     return [certain(`A lifecycle rule of the bucket ${expiring}`)];
   }
   if (rules === 'unknown') {
@@ -67,17 +68,17 @@ function lifecycleRisks({ rules, isVersioned, lock, sample }: BucketSettings, pr
       ),
     ];
   }
-  const isRetained = lock !== 'unknown' && lock?.Rule?.DefaultRetention !== undefined;
-  const archives = (all: LifecycleRule['Transitions'] = []): boolean =>
-    all.some(({ StorageClass }) => isArchive(StorageClass));
+  const isRetained = lock !== 'unknown' && lock?.retention !== undefined;
   return rulesFor(rules, prefix).flatMap((rule) => {
-    const subject = `The bucket's lifecycle rule ${JSON.stringify(rule.ID ?? '')}`;
-    if (expiresObjects(rule)) return certain(`${subject} ${expiring}`);
-    if (archives(rule.Transitions)) {
-      return certain(`${subject} archives the backup's objects, which then cannot be read. ${remedy}`);
+    const subject = `The bucket's lifecycle rule ${rule.label}`;
+    if (rule.expires) return certain(`${subject} ${expiring}`);
+    if (rule.archives) return certain(`${subject} archives the backup's objects, which then cannot be read. ${remedy}`);
+    if (rule.unclear !== undefined) {
+      return possible(
+        `${subject} cannot be understood (${rule.unclear}), so it is unknown whether it expires or archives the backup. ${remedy}`,
+      );
     }
-    const losesVersions =
-      (rule.NoncurrentVersionExpiration !== undefined && !isRetained) || archives(rule.NoncurrentVersionTransitions);
+    const losesVersions = (rule.expiresNoncurrent && !isRetained) || rule.archivesNoncurrent;
     if (!isVersioned || !losesVersions) return [];
     return possible(
       `${subject} expires or archives noncurrent versions. If another program overwrites or deletes an object, the backup reads its oldest version, and loses that later. ${remedy}`,
@@ -94,10 +95,10 @@ function tieringRisks({ tiering = [] }: BucketSettings, prefix: string): Risk[] 
     ];
   }
   return tiering
-    .filter((each) => reaches(scopeOf(each), prefix))
-    .map(({ Id = '' }) =>
+    .filter((each) => reaches(each, prefix))
+    .map(({ id }) =>
       certain(
-        `The bucket's Intelligent-Tiering configuration ${JSON.stringify(Id)} archives the backup's objects, which then cannot be read. Remove it, or limit it to other prefixes.`,
+        `The bucket's Intelligent-Tiering configuration ${JSON.stringify(id)} archives the backup's objects, which then cannot be read. Remove it, or limit it to other prefixes.`,
       ),
     );
 }
@@ -106,14 +107,14 @@ function lockRisks({ isVersioned, lock, sample }: BucketSettings): Risk[] {
   const effect = 'the retention of the old objects that new points need is not extended';
   const remedy = 'Allow s3:GetBucketVersioning, s3:GetBucketObjectLockConfiguration and s3:ListBucketVersions.';
   const hasRetention =
-    lock === 'unknown' ? sample?.ObjectLockMode !== undefined : lock?.Rule?.DefaultRetention !== undefined;
+    lock === 'unknown' ? sample?.['x-amz-object-lock-mode'] !== undefined : lock?.retention !== undefined;
   if (hasRetention && (lock === 'unknown' || isVersioned === 'unknown')) {
     return [certain(`The bucket has Object Lock, but its settings cannot be read, so ${effect}. ${remedy}`)];
   }
   if (lock === 'unknown') {
     return [possible(`It is unknown whether the bucket has Object Lock. If it has, ${effect}. ${remedy}`)];
   }
-  if (lock?.ObjectLockEnabled === 'Enabled' && !hasRetention) {
+  if (lock?.hasLock === true && !hasRetention) {
     return [
       possible(
         'The bucket has Object Lock without a default retention, so new points are not protected. Set a default retention.',
@@ -126,8 +127,37 @@ function lockRisks({ isVersioned, lock, sample }: BucketSettings): Risk[] {
   ];
 }
 
+function complianceRisks({ deletesAfterRetention: deletes }: BucketSettings): Risk[] {
+  const effect = "deletes the backup's objects when their retention ends";
+  if (deletes === 'unknown') {
+    return [possible(`It is unknown whether the bucket's compliance mode ${effect}. Allow reading that setting.`)];
+  }
+  if (deletes !== true) return [];
+  return [certain(`The bucket's compliance mode ${effect}. Switch off "Delete After Retention".`)];
+}
+
 export function risksOf(settings: BucketSettings, prefix: string): Risk[] {
-  return [...lifecycleRisks(settings, prefix), ...tieringRisks(settings, prefix), ...lockRisks(settings)];
+  return [
+    ...lifecycleRisks(settings, prefix),
+    ...complianceRisks(settings),
+    ...tieringRisks(settings, prefix),
+    ...lockRisks(settings),
+  ];
+}
+
+function tieringOf(page: AnswerElement): Setting<Tiering[]> {
+  if (page.textOf('IsTruncated') === 'true') return 'unknown';
+  const active = page.all('IntelligentTieringConfiguration').filter((each) => each.textOf('Status') !== 'Disabled');
+  return active.map((each) => ({ id: each.textOf('Id') ?? '', prefixes: scopeOf(each).prefixes }));
+}
+
+async function askSample(http: BucketHttp, requests: Requests, prefix: string): Promise<BucketSettings['sample']> {
+  const query = { 'list-type': '2', prefix: prefix + HEADER_STEM, 'max-keys': '1' };
+  const page = await requests.run((attempt) => http.document({ method: 'GET', query }, attempt));
+  const key = page.first('Contents')?.textOf('Key');
+  if (key === undefined) return undefined;
+  const { headers } = await requests.run((attempt) => http.ask({ method: 'HEAD', key }, attempt));
+  return headers;
 }
 
 /**
@@ -135,42 +165,24 @@ export function risksOf(settings: BucketSettings, prefix: string): Risk[] {
  * @throws OperatingError if the store fails
  */
 export async function backupRisks(
-  sdk: S3Client,
+  http: BucketHttp,
   requests: Requests,
-  { bucket: Bucket, prefix }: BucketPlace,
+  { prefix }: BucketPlace,
   usesVersions: boolean,
 ): Promise<Risk[]> {
+  const ask = async <T>(name: string, read: (setting: AnswerElement) => Setting<T>): Promise<Setting<T>> => {
+    const setting = await askSetting(http, requests, name);
+    return setting === undefined || setting === 'unknown' ? setting : read(setting);
+  };
   const [isVersioned, rules, head] = await Promise.all([
-    usesVersions ||
-      askSetting(
-        requests,
-        async (how) => (await sdk.send(new GetBucketVersioningCommand({ Bucket }), how)).Status !== undefined,
-      ),
-    askSetting(
-      requests,
-      async (how) => (await sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), how)).Rules,
-    ),
-    askSetting(requests, async (how) => {
-      const Key = (await sdk.send(new ListObjectsV2Command({ Bucket, Prefix: prefix + HEADER_STEM, MaxKeys: 1 }), how))
-        .Contents?.[0]?.Key;
-      return Key === undefined ? undefined : sdk.send(new HeadObjectCommand({ Bucket, Key }), how);
-    }),
+    usesVersions || ask('versioning', (versioning) => versioning.first('Status') !== undefined),
+    ask('lifecycle', lifecycleRulesOf),
+    askSample(http, requests, prefix).catch(refusedSetting),
   ]);
   const sample = head === 'unknown' ? undefined : head;
-  const lock = isVersioned
-    ? await askSetting(
-        requests,
-        async (how) => (await sdk.send(new GetObjectLockConfigurationCommand({ Bucket }), how)).ObjectLockConfiguration,
-      )
-    : undefined;
-  const classes = [sample, ...rulesFor(rules, prefix).flatMap(({ Transitions = [] }) => Transitions)].map(
-    (each) => each?.StorageClass,
-  );
-  const tiering = classes.includes('INTELLIGENT_TIERING')
-    ? await askSetting(requests, async (how) => {
-        const page = await sdk.send(new ListBucketIntelligentTieringConfigurationsCommand({ Bucket }), how);
-        return page.IsTruncated === true ? ('unknown' as const) : page.IntelligentTieringConfigurationList;
-      })
-    : undefined;
-  return risksOf({ isVersioned, rules, lock, tiering, sample }, prefix);
+  const lock = isVersioned ? await ask('object-lock', lockOf) : undefined;
+  const classes = [sample?.['x-amz-storage-class'], ...rulesFor(rules, prefix).flatMap((rule) => rule.classes)];
+  const tiering = classes.includes('INTELLIGENT_TIERING') ? await ask('intelligent-tiering', tieringOf) : undefined;
+  const deletes = await deletesAfterRetention(http, requests);
+  return risksOf({ isVersioned, rules, lock, tiering, deletesAfterRetention: deletes, sample }, prefix);
 }

@@ -1,9 +1,14 @@
-/** Makes single attempts at signed requests to one bucket. requests.ts limits and repeats them. */
-import type { Buffer } from 'node:buffer';
-import { type Agent, type IncomingHttpHeaders, type IncomingMessage, request, type RequestOptions } from 'node:http';
-import { systemClock } from '../../../base/async/clock.js';
+/**
+ * The S3 client of disks, backups, replication and migration. It makes single attempts at signed requests to one
+ * bucket. Its callers limit and repeat them, as requests.ts does for disks and backups.
+ */
+import { Buffer } from 'node:buffer';
+import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage, RequestOptions } from 'node:http';
+import { type Clock, systemClock } from '../../../base/async/clock.js';
+import { md5Of } from '../../../base/crypto/md5.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import { type Agents, createAgents } from '../../../base/net/agents.js';
+import { type RequestLimits, sendRequest } from '../../../base/net/http.js';
 import { withoutBrackets } from '../../../base/net/proxies.js';
 import { SHARED_READS } from '../../../base/net/shared-reads.js';
 import { sha256, signHeaders, signingKey } from '../../../base/net/signing.js';
@@ -12,22 +17,39 @@ import type { StoreCredentials } from './credentials.js';
 import { refusalOf, type StoreError } from './failures.js';
 import { CLOCK_SKEW_SECONDS, LOCAL_RETRY_MS } from './limits.js';
 import type { Attempt } from './requests.js';
-import type { UploadBody } from './upload-body.js';
+import { UploadBody } from './upload-body.js';
 
 const EMPTY_SHA256 = sha256('');
 
-type Fields = Readonly<Record<string, string | undefined>>;
+/** Proxies such as Cloudflare's refuse a request without one. */
+const USER_AGENT = 'Ostraka';
+const S3_NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
+
+export type Fields = Readonly<Record<string, string | undefined>>;
+
+export interface RequestBody {
+  readonly bytes: number;
+  /** Writes the body, and ends the request. It never rejects. */
+  send(request: ClientRequest, attempt: Attempt): Promise<void>;
+}
 
 export interface Call {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
   /** Without it, the call concerns the bucket. */
   readonly key?: string;
   readonly query?: Fields;
-  /** Their names are in lower case. */
+  /** Their names are in lower case, and their values have one character for each byte. */
   readonly headers?: Fields;
-  readonly body?: UploadBody;
+  readonly body?: RequestBody;
   /** The SHA-256 of the body. Without it, the body is not signed. */
   readonly sha256?: string | undefined;
+}
+
+export interface Answer {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  /** Undefined if the body is no XML. */
+  readonly document: AnswerElement | undefined;
 }
 
 export interface BucketAccess {
@@ -38,9 +60,25 @@ export interface BucketAccess {
   readonly url: () => Promise<URL>;
   readonly keys: () => Promise<StoreCredentials>;
   /** Connections that outlive this client. */
-  readonly sharedAgents: Agents | undefined;
+  readonly sharedAgents?: Agents | undefined;
   /** A Unix socket at which the same store may listen. */
-  readonly localSocket: string | undefined;
+  readonly localSocket?: string | undefined;
+  /** For a caller that does not watch its attempts. */
+  readonly limits?: Pick<RequestLimits, 'silenceMs' | 'connectMs'>;
+  /** Replaces Node's limit for the head of an answer. */
+  readonly headerBytesMax?: number;
+}
+
+/** Gives a call an XML body. It carries an MD5, because some stores accept no other checksum for such a call. */
+export async function withDocument(call: Call, root: string, content: string): Promise<Call> {
+  const xml = Buffer.from(`<${root} xmlns="${S3_NAMESPACE}">${content}</${root}>`);
+  const md5 = await md5Of([xml], systemClock);
+  return {
+    ...call,
+    headers: { ...call.headers, 'content-type': 'application/xml', 'content-md5': md5 },
+    body: new UploadBody([xml], systemClock),
+    sha256: sha256(xml),
+  };
 }
 
 function defined(fields: Fields = {}): Map<string, string> {
@@ -60,6 +98,8 @@ function isConnected({ freeSockets }: Agent, { hostname, port }: URL): boolean {
 }
 
 export class BucketHttp {
+  /** The Server header of the last answer. */
+  server = '';
   readonly #agents: Agents;
   #url: URL | undefined;
   #signing: { readonly secret: string; readonly scope: string; readonly key: Buffer } | undefined;
@@ -67,7 +107,10 @@ export class BucketHttp {
   #skewSeconds = 0;
   #localFailedMs = -Infinity;
 
-  constructor(private readonly access: BucketAccess) {
+  constructor(
+    private readonly access: BucketAccess,
+    private readonly clock: Clock = systemClock,
+  ) {
     this.#agents = access.sharedAgents ?? createAgents({ ca: access.ca, onread: SHARED_READS });
   }
 
@@ -76,20 +119,17 @@ export class BucketHttp {
    * @throws StoreError for a refusal, or what the connection has failed with
    */
   async send(call: Call, attempt: Attempt): Promise<IncomingMessage> {
-    const answer = await this.#exchange(call, attempt);
+    const answer = await this.exchange(call, attempt);
     if ((answer.statusCode ?? 0) < 300) return answer;
     throw this.#refusal(answer, await readDocument(answer, attempt, this.access.address).catch(ignoreFailure));
   }
 
   /** Works like `send`, and reads the answer. S3 may report an error in an answer whose status says success. */
-  async ask(
-    call: Call,
-    attempt: Attempt,
-  ): Promise<{ headers: IncomingHttpHeaders; document: AnswerElement | undefined }> {
+  async ask(call: Call, attempt: Attempt): Promise<Answer> {
     const answer = await this.send(call, attempt);
     const document = await readDocument(answer, attempt, this.access.address);
     if (document?.name === 'Error') throw this.#refusal(answer, document);
-    return { headers: answer.headers, document };
+    return { status: answer.statusCode ?? 0, headers: answer.headers, document };
   }
 
   /** Works like `ask`, for a call whose answer must be XML. */
@@ -106,16 +146,20 @@ export class BucketHttp {
   }
 
   #refusal({ statusCode = 0, headers }: IncomingMessage, document: AnswerElement | undefined): StoreError {
-    const skewSeconds = Math.round(Date.parse(headers.date ?? '') / 1000) - systemClock.now().seconds;
+    const skewSeconds = Math.round(Date.parse(headers.date ?? '') / 1000) - this.clock.now().seconds;
     if (Math.abs(skewSeconds - this.#skewSeconds) >= CLOCK_SKEW_SECONDS) this.#skewSeconds = skewSeconds;
     return refusalOf(statusCode, document?.textOf('Code'), document?.textOf('Message'), this.access.address);
   }
 
-  async #exchange(call: Call, attempt: Attempt): Promise<IncomingMessage> {
+  /**
+   * Resolves with the head of any answer, whose body the caller must read.
+   * @throws what the connection has failed with
+   */
+  async exchange(call: Call, attempt: Attempt): Promise<IncomingMessage> {
     const { httpAgent, httpsAgent } = this.#agents;
     const { localSocket } = this.access;
     const keys = await this.access.keys();
-    const isLocal = localSocket !== undefined && systemClock.monotonicMs() - this.#localFailedMs >= LOCAL_RETRY_MS;
+    const isLocal = localSocket !== undefined && this.clock.monotonicMs() - this.#localFailedMs >= LOCAL_RETRY_MS;
     const agentFor = ({ protocol }: URL): Agent => (protocol === 'https:' && !isLocal ? httpsAgent : httpAgent);
     const known = this.#url;
     const url =
@@ -124,17 +168,16 @@ export class BucketHttp {
     const { protocol, hostname, port } = url;
     const place = isLocal ? { socketPath: localSocket } : { protocol, hostname: withoutBrackets(hostname), port };
     try {
-      return await this.#request(
-        { ...place, ...this.#sign(call, url, keys), agent: agentFor(url) },
-        call.body,
-        attempt,
-      );
+      const options = { ...place, ...this.#sign(call, url, keys), agent: agentFor(url) };
+      const answer = await this.#request(options, call.body, attempt);
+      this.server = answer.headers.server?.toString() ?? '';
+      return answer;
     } catch (thrown) {
       // The idle connections are probably dead too, and each would cost an attempt.
       this.#closeIdle();
       if (!isLocal || (thrown as NodeJS.ErrnoException).syscall !== 'connect') throw thrown;
-      this.#localFailedMs = systemClock.monotonicMs();
-      return this.#exchange(call, attempt);
+      this.#localFailedMs = this.clock.monotonicMs();
+      return this.exchange(call, attempt);
     }
   }
 
@@ -145,17 +188,17 @@ export class BucketHttp {
   #sign(call: Call, { host, pathname }: URL, keys: StoreCredentials): RequestOptions {
     const { method, key = '', body } = call;
     const path = `${decodeURIComponent(pathname).replace(/\/$/, '')}/${key}`;
-    const given = defined(call.headers).set('host', host);
+    const given = defined(call.headers).set('host', host).set('user-agent', USER_AGENT);
     if (body !== undefined) given.set('content-length', String(body.bytes));
     const signing = {
       key: { id: keys.accessKeyId, secret: keys.secretAccessKey, sessionToken: keys.sessionToken },
       region: this.access.region,
-      startSeconds: systemClock.now().seconds + this.#skewSeconds,
+      startSeconds: this.clock.now().seconds + this.#skewSeconds,
       deriveKey: this.#deriveKey,
     };
     const payload = body === undefined ? EMPTY_SHA256 : call.sha256;
     const { url, headers } = signHeaders(method, { path, query: defined(call.query) }, given, signing, payload);
-    return { method, path: url, headers: Object.fromEntries(headers) };
+    return { method, path: url, headers: Object.fromEntries(headers), maxHeaderSize: this.access.headerBytesMax };
   }
 
   readonly #deriveKey = (secret: string, scope: string): Buffer => {
@@ -165,25 +208,17 @@ export class BucketHttp {
     return this.#signing.key;
   };
 
-  #request(options: RequestOptions, body: UploadBody | undefined, attempt: Attempt): Promise<IncomingMessage> {
+  #request(options: RequestOptions, body: RequestBody | undefined, attempt: Attempt): Promise<IncomingMessage> {
     const { signal } = attempt;
     signal.throwIfAborted();
-    return new Promise((resolve, reject) => {
-      const sent = request(options, (answer) => {
-        // The caller may reuse the body's buffers once it has the answer.
-        answer.on('end', () => {
-          if (!sent.writableFinished) sent.destroy();
-        });
-        resolve(answer);
-      });
-      sent.on('error', reject);
-      signal.addEventListener('abort', () => {
-        // A request that waits for a tunnel reports no error of its own.
-        reject(new Error('it was abandoned'));
-        sent.destroy();
-      });
-      if (body === undefined) sent.end();
-      else void body.send(sent, attempt);
+    return sendRequest(options, { ...this.access.limits, signal }, this.clock, (sent) => {
+      if (body === undefined) return void sent.end();
+      // The caller may reuse the body's buffers once it has the answer.
+      const stopSending = (): void => {
+        if (!sent.writableFinished) sent.destroy();
+      };
+      sent.once('response', (answer) => answer.on('end', stopSending));
+      void body.send(sent, attempt);
     });
   }
 }

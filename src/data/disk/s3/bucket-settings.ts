@@ -2,79 +2,72 @@
  * Finds the settings of a bucket that would harm a pool: versions that keep deleted data, Object Lock, and rules that
  * remove objects.
  */
-import type { LifecycleRule, TransitionStorageClass } from '@aws-sdk/client-s3';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { DAY_SECONDS } from '../../../base/limits.js';
+import { UnclearSetting } from '../object/object-client.js';
 import type { AnswerElement } from './answers.js';
-import type { BucketHttp } from './bucket-http.js';
+import type { BucketHttp, Call } from './bucket-http.js';
 import { isTransient, isUnsupported, statusOf } from './failures.js';
-import { isArchive } from './listed.js';
+import { lifecycleRulesOf } from './lifecycle-rules.js';
 import type { Requests } from './requests.js';
+import type { Protection, RetentionMode } from './versioned-client.js';
 
 /** It is undefined if it is not set, or if the store lacks the feature. */
 export type Setting<T> = T | undefined | 'unknown';
 
-/** @throws OperatingError if the store fails */
-export function askSetting<T>(
-  requests: Requests,
-  request: (how: { abortSignal: AbortSignal }) => Promise<T>,
-): Promise<Setting<T>> {
-  return requests.run(({ signal }) => request({ abortSignal: signal })).catch(refusedSetting);
-}
+export type BucketLock = Pick<Protection, 'hasLock' | 'retention'>;
 
-function refusedSetting(thrown: unknown): Setting<never> {
+export const settingCall = (name: string): Call => ({ method: 'GET', query: { [name]: '' } });
+
+/** A rejection handler for the request of a setting. @throws OperatingError if the store fails */
+export function refusedSetting(thrown: unknown): Setting<never> {
   const error = asOperatingError(thrown);
   const status = statusOf(error);
   if (status === undefined || isTransient(error)) throw error;
-  return [404, 405, 501].includes(status) || isUnsupported(error) ? undefined : 'unknown';
+  return status === 404 || isUnsupported(error) ? undefined : 'unknown';
 }
 
-/** Returns those parts of a rule that this file looks at, in the form of the SDK. */
-function ruleOf(rule: AnswerElement): LifecycleRule {
-  const outer = rule.first('Filter');
-  const filter = outer?.first('And') ?? outer;
-  const tag = filter?.first('Tag');
-  const expiration = rule.first('Expiration');
-  const date = expiration?.textOf('Date');
-  const classes = rule.all('Transition').map((each) => each.textOf('StorageClass') as TransitionStorageClass);
-  return {
-    ID: rule.textOf('ID'),
-    Status: rule.textOf('Status') === 'Enabled' ? 'Enabled' : 'Disabled',
-    Filter: {
-      Prefix: filter?.textOf('Prefix') ?? rule.textOf('Prefix'),
-      Tag: tag && { Key: tag.textOf('Key'), Value: tag.textOf('Value') },
-    },
-    Expiration: { Days: Number(expiration?.textOf('Days') ?? 0), Date: date ? new Date(date) : undefined },
-    Transitions: classes.map((StorageClass) => ({ StorageClass })),
-    NoncurrentVersionExpiration: rule.first('NoncurrentVersionExpiration') && {},
-  };
+/** @throws OperatingError if the store fails */
+export async function askSetting(http: BucketHttp, requests: Requests, name: string): Promise<Setting<AnswerElement>> {
+  const call = settingCall(name);
+  const setting = await requests.run((attempt) => http.document(call, attempt)).catch(refusedSetting);
+  // A store that does not know the call may list the bucket.
+  return setting !== 'unknown' && setting?.name === 'ListBucketResult' ? undefined : setting;
+}
+
+export function retentionModeOf(retention: AnswerElement | undefined): RetentionMode | undefined {
+  const mode = retention?.textOf('Mode')?.trim().toUpperCase();
+  return mode === 'GOVERNANCE' || mode === 'COMPLIANCE' ? mode : undefined;
+}
+
+export function lockOf(configuration: AnswerElement): BucketLock {
+  const hasLock = configuration.textOf('ObjectLockEnabled') === 'Enabled';
+  const given = configuration.first('Rule')?.first('DefaultRetention');
+  const mode = retentionModeOf(given);
+  const days = Number(given?.textOf('Days') ?? 0) + 366 * Number(given?.textOf('Years') ?? 0);
+  return { hasLock, retention: mode && { mode, seconds: days * DAY_SECONDS } };
 }
 
 /**
- * Returns the prefix of the objects that a rule applies to, or undefined if it cannot apply to a pool's, which have no
- * tags.
+ * Whether Wasabi's compliance mode, which is no lifecycle rule, deletes each object when its retention ends.
+ * @param http must have had an answer, which shows whether the store is Wasabi
  */
-export function scopeOf({ Status, Filter, ...rule }: LifecycleRule): string | undefined {
-  if (Status !== 'Enabled' || (Filter?.Tag ?? Filter?.And?.Tags?.[0]) !== undefined) return undefined;
-  // Older rules have the prefix outside the filter.
-  return Filter?.Prefix ?? Filter?.And?.Prefix ?? (rule as { Prefix?: string }).Prefix ?? '';
-}
-
-export const expiresObjects = ({ Expiration }: LifecycleRule): boolean =>
-  Boolean(Expiration?.Days) || Expiration?.Date !== undefined;
-
-function removesObjects(rule: LifecycleRule): boolean {
-  return expiresObjects(rule) || (rule.Transitions ?? []).some(({ StorageClass }) => isArchive(StorageClass));
+export async function deletesAfterRetention(http: BucketHttp, requests: Requests): Promise<Setting<boolean>> {
+  if (!/^wasabi/i.test(http.server)) return undefined;
+  const compliance = await askSetting(http, requests, 'compliance');
+  if (compliance === undefined || compliance === 'unknown') return compliance;
+  const valueOf = (name: string): string | undefined => compliance.textOf(name)?.trim().toLowerCase();
+  return valueOf('Status') === 'enabled' && valueOf('DeleteAfterRetention') === 'true';
 }
 
 export interface BucketPlace {
   readonly address: string;
-  readonly bucket: string;
   readonly prefix: string;
 }
 
 /**
  * Returns the reason why the bucket is unsuitable, if there is one. A setting that the store lacks or does not show
- * counts as off.
+ * counts as off. A lifecycle rule that cannot be understood gives an `UnclearSetting`.
  * @param gaveVersion the store has answered a write with a version id
  * @throws OperatingError if the store fails
  */
@@ -85,27 +78,36 @@ export async function harmfulSetting(
   gaveVersion: boolean,
 ): Promise<OperatingError | undefined> {
   const ask = async (name: string): Promise<AnswerElement | undefined> => {
-    const call = { method: 'GET', query: { [name]: '' } } as const;
-    const setting = await requests.run((attempt) => http.document(call, attempt)).catch(refusedSetting);
+    const setting = await askSetting(http, requests, name);
     return setting === 'unknown' ? undefined : setting;
   };
   const unsuitable = (message: string, hint: string): OperatingError =>
     new OperatingError('ENOTSUP', message, { disk, hint });
   const [versioning, lifecycle] = await Promise.all([ask('versioning'), ask('lifecycle')]);
-  const rules = (lifecycle?.all('Rule') ?? []).map(ruleOf).flatMap((rule) => {
-    const scope = scopeOf(rule);
-    return scope !== undefined && (prefix.startsWith(scope) || scope.startsWith(prefix))
-      ? { rule, coversAll: prefix.startsWith(scope) }
-      : [];
-  });
-  const removing = rules.find(({ rule }) => removesObjects(rule));
+  const coversAll = (scope: string): boolean => prefix.startsWith(scope);
+  const reaches = (scope: string): boolean => coversAll(scope) || scope.startsWith(prefix);
+  const all = lifecycle === undefined ? [] : lifecycleRulesOf(lifecycle);
+  const rules = all.filter(({ prefixes }) => prefixes.some(reaches));
+  const remedy = 'Remove the rule, or limit it to other prefixes.';
+  const removing = rules.find(({ expires, archives }) => expires || archives);
   if (removing !== undefined) {
+    return unsuitable(`the bucket's lifecycle rule ${removing.label} expires or archives the pool's objects`, remedy);
+  }
+  if ((await deletesAfterRetention(http, requests)) === true) {
     return unsuitable(
-      `the bucket's lifecycle rule ${JSON.stringify(removing.rule.ID ?? '')} expires or archives the pool's objects`,
-      'Remove the rule, or limit it to other prefixes.',
+      "the bucket's compliance mode deletes the pool's objects when their retention ends",
+      'Use a bucket without compliance mode.',
     );
   }
-  if (versioning === undefined ? !gaveVersion : versioning.textOf('Status') !== 'Enabled') return undefined;
+  const unclear = rules.find((rule) => rule.unclear !== undefined);
+  const doubt =
+    unclear &&
+    new UnclearSetting(
+      'ENOTSUP',
+      `the bucket's lifecycle rule ${unclear.label} cannot be understood (${unclear.unclear}), so it may remove the pool's objects`,
+      { disk, hint: remedy },
+    );
+  if (versioning === undefined ? !gaveVersion : versioning.textOf('Status') !== 'Enabled') return doubt;
   const lock = await ask('object-lock');
   if (lock?.first('Rule')?.first('DefaultRetention') !== undefined) {
     return unsuitable(
@@ -113,9 +115,7 @@ export async function harmfulSetting(
       'Use a bucket without Object Lock.',
     );
   }
-  if (rules.some(({ rule, coversAll }) => coversAll && rule.NoncurrentVersionExpiration !== undefined)) {
-    return undefined;
-  }
+  if (rules.some((rule) => rule.expiresNoncurrent && rule.prefixes.some(coversAll))) return doubt;
   return unsuitable(
     'the bucket has versioning, so deleted data keeps its space',
     'Suspend its versioning, or add a lifecycle rule that expires noncurrent versions.',

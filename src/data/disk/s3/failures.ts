@@ -39,13 +39,15 @@ export function isTransient(error: OperatingError): boolean {
 
 /** Returns true if the store has answered that it lacks a feature. */
 export function isUnsupported(error: OperatingError): boolean {
-  return error instanceof StoreError && UNSUPPORTED.test(error.s3Code ?? '');
+  if (!(error instanceof StoreError)) return false;
+  return error.status === 405 || error.status === 501 || UNSUPPORTED.test(error.s3Code ?? '');
 }
 
-interface SdkError {
+interface Thrown {
   readonly name?: unknown;
   readonly code?: unknown;
   readonly message?: unknown;
+  /** The AWS SDK adds it if a service that issues credentials has answered. */
   readonly $metadata?: { readonly httpStatusCode?: number };
 }
 
@@ -65,12 +67,12 @@ const text = (value: unknown): string =>
   typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '';
 
 /**
- * Describes the failure of a request. Even a TypeError counts as an operating error here, because the SDK throws those
- * for a store's malformed answer and for odd characters in a credentials file.
+ * Describes the failure of a request. Even a TypeError counts as an operating error here, because Node throws one
+ * for odd characters in a credentials file.
  */
 export function storeFailure(thrown: unknown, disk: string): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
-  const error = (thrown ?? {}) as SdkError;
+  const error = (thrown ?? {}) as Thrown;
   const name = text(error.name);
   const code = text(error.code);
   const message = text(error.message);
@@ -115,6 +117,12 @@ export function refusalOf(status: number, givenCode: unknown, givenMessage: unkn
   }
   if (status === 500 && message === LOST_OBJECT_MESSAGE) return fail('EBADMSG', 'the store cannot read the object');
   if (status === 507 || FULL.test(name) || hasFilledUp(name, message)) return fail('ENOSPC', 'the store is full');
+  // Backblaze reports the account's caps as a denial of access.
+  if (status === 403 && /\bcap exceeded/i.test(message)) {
+    const hint = 'Raise the cap in the account at the provider.';
+    if (/storage cap/i.test(message)) return fail('ENOSPC', 'the store is full', { hint });
+    return fail('EACCES', 'the store refused access', { hint });
+  }
   if (status === 429 || THROTTLED.test(name)) {
     return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });
   }

@@ -1,36 +1,23 @@
 /** Converts the entries of S3's listings of objects and of versions. */
-import type { _Object } from '@aws-sdk/client-s3';
 import { orElse } from '../../../base/errors.js';
 import type { ListedObject } from '../object/object-client.js';
-import type { AnswerElement } from './answers.js';
-
-type Entry = Pick<_Object, 'Size' | 'LastModified' | 'RestoreStatus'> & { readonly StorageClass?: string | undefined };
+import { type AnswerElement, dateMsOf } from './answers.js';
+import type { Fields } from './bucket-http.js';
 
 /** Objects in these classes cannot be read without a restore. */
 export const isArchive = (storageClass: string | undefined): boolean =>
   storageClass === 'GLACIER' || storageClass === 'DEEP_ARCHIVE';
 
-export function listedObject(
-  key: string,
-  { Size = 0, LastModified, StorageClass, RestoreStatus }: Entry,
-): ListedObject {
-  const isArchived = isArchive(StorageClass) && RestoreStatus?.RestoreExpiryDate === undefined;
-  return { key, bytes: Size, modifiedMs: LastModified?.getTime(), isArchived };
-}
+const hasArchiveClass = (entry: AnswerElement): boolean => isArchive(entry.textOf('StorageClass'));
 
-function dateOf(text: string | undefined): Date | undefined {
-  const ms = Date.parse(text ?? '');
-  return Number.isNaN(ms) ? undefined : new Date(ms);
-}
-
-/** Reads an element of a listing of objects. */
-export function entryOf(element: AnswerElement): Entry & Pick<_Object, 'Key'> {
+/** The key of the result still has the store's prefix. */
+export function listedObject(entry: AnswerElement): ListedObject {
+  const restoredUntilMs = dateMsOf(entry.first('RestoreStatus')?.textOf('RestoreExpiryDate'));
   return {
-    Key: element.textOf('Key'),
-    Size: Number(element.textOf('Size') ?? 0),
-    LastModified: dateOf(element.textOf('LastModified')),
-    StorageClass: element.textOf('StorageClass'),
-    RestoreStatus: { RestoreExpiryDate: dateOf(element.first('RestoreStatus')?.textOf('RestoreExpiryDate')) },
+    key: entry.textOf('Key') ?? '',
+    bytes: Number(entry.textOf('Size') ?? 0),
+    modifiedMs: dateMsOf(entry.textOf('LastModified')),
+    isArchived: hasArchiveClass(entry) && restoredUntilMs === undefined,
   };
 }
 
@@ -38,10 +25,8 @@ export function entryOf(element: AnswerElement): Entry & Pick<_Object, 'Key'> {
  * A restored object keeps its class. Not every store knows the option that reveals it, so only a page with such a class
  * asks for it.
  */
-export async function withRestoreStatus<
-  Page extends { Contents?: Entry[] | undefined; Versions?: Entry[] | undefined },
->(list: (more: { OptionalObjectAttributes?: ['RestoreStatus'] }) => Promise<Page>): Promise<Page> {
+export async function withRestoreStatus(list: (headers: Fields) => Promise<AnswerElement>): Promise<AnswerElement> {
   const page = await list({});
-  const hasArchived = (page.Contents ?? page.Versions ?? []).some(({ StorageClass }) => isArchive(StorageClass));
-  return hasArchived ? list({ OptionalObjectAttributes: ['RestoreStatus'] }).catch(orElse(page)) : page;
+  if (!page.children.some(hasArchiveClass)) return page;
+  return list({ 'x-amz-optional-object-attributes': 'RestoreStatus' }).catch(orElse(page));
 }

@@ -1,20 +1,11 @@
 /** Lists, deletes and retains the versions of objects. */
-import { Buffer } from 'node:buffer';
-import {
-  DeleteObjectCommand,
-  GetBucketVersioningCommand,
-  GetObjectLockConfigurationCommand,
-  GetObjectRetentionCommand,
-  ListObjectVersionsCommand,
-  type ObjectVersion,
-  PutObjectRetentionCommand,
-  type S3Client,
-} from '@aws-sdk/client-s3';
-import { systemClock } from '../../../base/async/clock.js';
-import { md5Of } from '../../../base/crypto/md5.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
-import type { BucketPlace } from './bucket-settings.js';
+import { isoTime } from '../../../base/values/moment.js';
+import { type AnswerElement, dateMsOf } from './answers.js';
+import { type BucketHttp, type Call, withDocument } from './bucket-http.js';
+import { type BucketPlace, lockOf, retentionModeOf, settingCall } from './bucket-settings.js';
 import { isTransient, statusOf } from './failures.js';
+import { GOOGLE_LISTING_HEADERS, isGoogleListing, newestFirst } from './google-versions.js';
 import { KEYS_PER_REQUEST_MAX } from './limits.js';
 import { listedObject, withRestoreStatus } from './listed.js';
 import type { Requests } from './requests.js';
@@ -27,8 +18,6 @@ import type {
   Versions,
 } from './versioned-client.js';
 
-const DAY_SECONDS = 86_400;
-
 /** Returns the error if the store has refused a request for good, and throws any other. */
 function refusal(thrown: unknown): OperatingError {
   const error = asOperatingError(thrown);
@@ -36,72 +25,91 @@ function refusal(thrown: unknown): OperatingError {
   return error;
 }
 
+/** Returns the call that sets the retention of a version. */
+export function retentionCall(object: Omit<Call, 'method'>, mode: RetentionMode, untilSeconds: number): Promise<Call> {
+  const call = { ...object, method: 'PUT', query: { ...object.query, retention: '' } } as const;
+  return withDocument(
+    call,
+    'Retention',
+    `<Mode>${mode}</Mode><RetainUntilDate>${isoTime(untilSeconds)}</RetainUntilDate>`,
+  );
+}
+
+function listedVersion(entry: AnswerElement): ListedVersion {
+  const version = entry.textOf('VersionId') ?? 'null';
+  return { ...listedObject(entry), version, isMarker: entry.name === 'DeleteMarker' };
+}
+
 export class ObjectVersions implements Versions {
+  /** It is set once the store has listed versions in Google's form. */
+  #isGoogle = false;
+
   constructor(
-    private readonly sdk: S3Client,
+    private readonly http: BucketHttp,
     private readonly requests: Requests,
     private readonly place: BucketPlace,
   ) {}
 
+  #document(call: Call): Promise<AnswerElement> {
+    return this.requests.run((attempt) => this.http.document(call, attempt));
+  }
+
   async protection(): Promise<Protection> {
-    const input = { Bucket: this.place.bucket };
-    const versioning = await this.requests
-      .run(({ signal }) => this.sdk.send(new GetBucketVersioningCommand(input), { abortSignal: signal }))
-      .catch(refusal);
-    // Credentials that are limited to a prefix may list its versions without seeing the bucket's settings.
-    const isVersioned =
-      versioning instanceof OperatingError
-        ? versioning.code === 'EACCES' && !((await this.list('ostraka.none').catch(refusal)) instanceof OperatingError)
-        : versioning.Status !== undefined;
+    const isVersioned = await this.#isVersioned();
     if (!isVersioned) return { isVersioned, hasLock: false };
-    const lock = await this.requests
-      .run(({ signal }) => this.sdk.send(new GetObjectLockConfigurationCommand(input), { abortSignal: signal }))
-      .catch(refusal);
-    const { ObjectLockEnabled, Rule } =
-      (lock instanceof OperatingError ? undefined : lock.ObjectLockConfiguration) ?? {};
-    const { Mode: mode, Days = 0, Years = 0 } = Rule?.DefaultRetention ?? {};
-    const retention = mode && { mode, seconds: (Days + 366 * Years) * DAY_SECONDS };
-    return { isVersioned, hasLock: ObjectLockEnabled === 'Enabled', retention };
+    const lock = await this.#document(settingCall('object-lock')).catch(refusal);
+    if (lock instanceof OperatingError) return { isVersioned, hasLock: false };
+    return { isVersioned, ...lockOf(lock) };
+  }
+
+  async #isVersioned(): Promise<boolean> {
+    const versioning = await this.#document(settingCall('versioning')).catch(refusal);
+    if (!(versioning instanceof OperatingError)) return versioning.first('Status') !== undefined;
+    if (versioning.code !== 'EACCES') return false;
+    // Credentials that are limited to a prefix may list its versions without seeing the bucket's settings.
+    const listing = await this.list('ostraka.none').catch(refusal);
+    return !(listing instanceof OperatingError);
   }
 
   async list(prefix: string, from?: VersionCursor): Promise<VersionPage> {
-    const { address, bucket: Bucket, prefix: own } = this.place;
-    const input = {
-      Bucket,
-      Prefix: own + prefix,
-      KeyMarker: from?.key,
-      VersionIdMarker: from?.version,
-      MaxKeys: KEYS_PER_REQUEST_MAX,
+    const { address, prefix: own } = this.place;
+    const query = {
+      versions: '',
+      prefix: own + prefix,
+      'key-marker': from?.key,
+      'version-id-marker': from?.version,
+      'max-keys': String(KEYS_PER_REQUEST_MAX),
     };
+    const isGoogle = this.#isGoogle;
+    const form = isGoogle ? GOOGLE_LISTING_HEADERS : {};
     const page = await withRestoreStatus((more) =>
-      this.requests.run(({ signal }) =>
-        this.sdk.send(new ListObjectVersionsCommand({ ...input, ...more }), { abortSignal: signal }),
-      ),
+      this.#document({ method: 'GET', query, headers: { ...form, ...more } }),
     );
-    const key = page.NextKeyMarker ?? '';
-    const version = page.NextVersionIdMarker === '' ? undefined : page.NextVersionIdMarker;
-    if (
-      page.IsTruncated === undefined ||
-      (page.IsTruncated && (key === '' || (key === from?.key && version === from.version)))
-    ) {
+    const lacksIds = isGoogleListing(page);
+    if (lacksIds && !isGoogle) {
+      this.#isGoogle = true;
+      return this.list(prefix, from);
+    }
+    const truncated = page.textOf('IsTruncated')?.trim().toLowerCase();
+    const key = page.textOf('NextKeyMarker') ?? '';
+    const version = page.textOf('NextVersionIdMarker') || undefined;
+    const advances = key !== '' && (key !== from?.key || version !== from.version);
+    const isComplete = truncated === 'false' || (truncated === 'true' && advances);
+    // A store that does not know the call may list the objects.
+    if (!isComplete || lacksIds || page.first('Contents') !== undefined) {
       throw new OperatingError('EIO', 'the store did not answer with a valid listing of versions', { disk: address });
     }
-    const listed = (all: readonly ObjectVersion[] | undefined, isMarker: boolean): ListedVersion[] =>
-      (all ?? []).flatMap(({ Key = '', VersionId = 'null', ...entry }) =>
-        Key.startsWith(input.Prefix)
-          ? { ...listedObject(Key.slice(own.length), entry), version: VersionId, isMarker }
-          : [],
-      );
-    const versions = [...listed(page.Versions, false), ...listed(page.DeleteMarkers, true)];
-    versions.sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
-    return { versions, next: page.IsTruncated ? { key, version } : undefined };
+    const entries = [...page.all('Version'), ...page.all('DeleteMarker')].map(listedVersion);
+    const wanted = entries.filter((entry) => entry.key.startsWith(query.prefix));
+    wanted.sort((a, b) => Number(a.key > b.key) - Number(a.key < b.key));
+    const listed = { versions: wanted, next: truncated === 'true' ? { key, version } : undefined };
+    const { versions, next } = isGoogle ? newestFirst(listed, address) : listed;
+    return { versions: versions.map((entry) => ({ ...entry, key: entry.key.slice(own.length) })), next };
   }
 
   async delete(key: string, version: string): Promise<void> {
-    const input = { Bucket: this.place.bucket, Key: this.place.prefix + key, VersionId: version };
-    const answer = await this.requests
-      .run(({ signal }) => this.sdk.send(new DeleteObjectCommand(input), { abortSignal: signal }))
-      .catch(refusal);
+    const call = { method: 'DELETE', key: this.place.prefix + key, query: { versionId: version } } as const;
+    const answer = await this.requests.run((attempt) => this.http.ask(call, attempt)).catch(refusal);
     if (!(answer instanceof OperatingError) || answer.code === 'ENOENT') return;
     // MinIO refuses a retained version with the status 400, and Amazon with 403.
     if (statusOf(answer) !== 400 && answer.code !== 'EACCES') throw answer;
@@ -115,33 +123,22 @@ export class ObjectVersions implements Versions {
   }
 
   async retain(key: string, version: string, mode: RetentionMode, untilSeconds: number): Promise<void> {
-    const input = { Bucket: this.place.bucket, Key: this.place.prefix + key, VersionId: version };
-    const RetainUntilDate = new Date(untilSeconds * 1000);
-    const put = (Mode: RetentionMode): Promise<unknown> =>
-      this.requests.run(({ signal }) => {
-        const command = new PutObjectRetentionCommand({ ...input, Retention: { Mode, RetainUntilDate } });
-        // Older stores accept the call only with an MD5.
-        command.middlewareStack.add(
-          (next) => async (call) => {
-            const { headers, body } = call.request as { headers: Record<string, string>; body: string };
-            headers['content-md5'] = await md5Of([Buffer.from(body)], systemClock);
-            return next(call);
-          },
-          { step: 'build' },
-        );
-        return this.sdk.send(command, { abortSignal: signal });
-      });
+    const object = { key: this.place.prefix + key, query: { versionId: version } };
+    const put = async (chosen: RetentionMode): Promise<unknown> => {
+      const call = await retentionCall(object, chosen, untilSeconds);
+      return this.requests.run((attempt) => this.http.ask(call, attempt));
+    };
     const refused = await put(mode).catch(refusal);
     if (!(refused instanceof OperatingError) || refused.code === 'ENOENT') return;
     // A store neither shortens a retention nor changes its mode.
-    const present = await this.requests
-      .run(({ signal }) => this.sdk.send(new GetObjectRetentionCommand(input), { abortSignal: signal }))
-      .catch(refusal);
-    const { Mode = mode, RetainUntilDate: until } =
-      (present instanceof OperatingError ? undefined : present.Retention) ?? {};
-    if (until !== undefined && until >= RetainUntilDate) return;
-    if (Mode !== mode) {
-      await put(Mode);
+    const query = { ...object.query, retention: '' };
+    const answer = await this.#document({ ...object, method: 'GET', query }).catch(refusal);
+    const present = answer instanceof OperatingError ? undefined : answer;
+    const presentMs = dateMsOf(present?.textOf('RetainUntilDate')) ?? -Infinity;
+    if (presentMs >= untilSeconds * 1000) return;
+    const presentMode = retentionModeOf(present) ?? mode;
+    if (presentMode !== mode) {
+      await put(presentMode);
       return;
     }
     throw new OperatingError(refused.code, `the retention of an object cannot be extended: ${refused.message}`, {

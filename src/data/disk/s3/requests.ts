@@ -1,7 +1,6 @@
 /**
  * Runs the requests to one store: a bounded number at a time, each with a time limit, and again after a transient
- * failure, with exponential backoff and full jitter. The SDK's own retries are off, so these rules hold for its calls
- * too.
+ * failure, with exponential backoff and full jitter.
  *
  * An attempt moves when it receives bytes, when its socket takes bytes, and when the peer acknowledges some. A quiet
  * attempt may still be waiting behind other transfers or in a proxy's buffers, so its time limit grows with the bytes
@@ -27,6 +26,13 @@ export interface Attempt {
   readonly received: () => void;
   /** Gives a function that returns the bytes which the peer has not acknowledged. */
   readonly watchQueue: (queuedBytes: () => Promise<number | undefined>) => void;
+}
+
+const ignore = (): void => undefined;
+
+/** Returns an attempt for a caller that limits it without `Requests`. */
+export function plainAttempt(signal: AbortSignal, moved: () => void = ignore): Attempt {
+  return { signal, sent: moved, received: moved, watchQueue: ignore };
 }
 
 export interface Transfer {

@@ -1,41 +1,34 @@
 /** The `ObjectClient` for a prefix of an S3 bucket. Only connect.ts imports this file, and does so on demand. */
 import { Buffer } from 'node:buffer';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
-import { md5Of } from '../../../base/crypto/md5.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import { UNCACHED_HEADER } from '../../../base/data/store-protocol.js';
 import { parseStoreSpace, SPACE_HEADER, type StoreSpace } from '../../../base/data/store-space.js';
 import { asOperatingError, isErrno, OperatingError } from '../../../base/errors.js';
-import { sha256 } from '../../../base/net/signing.js';
 import { escapeXml } from '../../../base/values/xml-text.js';
 import type { ListedPage, ListOptions, ReadRange } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
 import { type AnswerElement, readContent } from './answers.js';
+import { backupRisks } from './backup-risks.js';
 import { accessOf, LazySdk } from './bucket-access.js';
-import { BucketHttp, type Call } from './bucket-http.js';
+import { BucketHttp, type Call, withDocument } from './bucket-http.js';
 import { type BucketPlace, harmfulSetting } from './bucket-settings.js';
 import type { StoreCredentials } from './credentials.js';
 import { statusOf } from './failures.js';
 import { BUCKET_SETTINGS_AGE_MS, FAILED_ATTEMPTS_MAX, KEYS_PER_REQUEST_MAX, SMALL_CONNECTIONS_MAX } from './limits.js';
-import { entryOf, listedObject, withRestoreStatus } from './listed.js';
+import { listedObject, withRestoreStatus } from './listed.js';
+import { ObjectVersions } from './object-versions.js';
 import { ObjectWriter } from './object-writer.js';
-import { Requests, type Attempt } from './requests.js';
-import { UploadBody } from './upload-body.js';
+import { plainAttempt, Requests, type Attempt } from './requests.js';
 import type { Risk, VersionedClient, Versions, WriteOptions } from './versioned-client.js';
 
 /** No object of a disk begins with this, so listing it costs the store little. */
 const NO_KEY = 'ostraka.none';
-const S3_NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 
 const ignore = (): void => undefined;
 
 export class S3ObjectClient implements VersionedClient {
-  readonly versions: Versions = {
-    protection: async () => (await this.#loadVersions()).protection(),
-    list: async (...call) => (await this.#loadVersions()).list(...call),
-    delete: async (...call) => (await this.#loadVersions()).delete(...call),
-    retain: async (...call) => (await this.#loadVersions()).retain(...call),
-  };
+  readonly versions: Versions;
   readonly address: string;
   readonly capacityBytes: number | undefined;
   readonly #sdk: LazySdk;
@@ -66,17 +59,13 @@ export class S3ObjectClient implements VersionedClient {
     this.#http = new BucketHttp(accessOf(given, this.#sdk));
     this.#isHostStore = parsed.cluster !== undefined;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
-    this.#place = { address, bucket: parsed.bucket, prefix: this.#prefix };
+    this.#place = { address, prefix: this.#prefix };
     const query = { 'list-type': '2', prefix: this.#prefix + NO_KEY, 'max-keys': '1' };
     const ping = (signal: AbortSignal): Promise<unknown> =>
-      this.#http.ask({ method: 'GET', query }, { signal, sent: ignore, received: ignore, watchQueue: ignore });
+      this.#http.ask({ method: 'GET', query }, plainAttempt(signal));
     this.#requests = new Requests({ address, clock: systemClock, random: systemRandom, timeoutMs, ping });
     this.#writer = new ObjectWriter(this.#http, this.#requests, systemClock);
-  }
-
-  async #loadVersions(): Promise<Versions> {
-    const { ObjectVersions } = await import('./object-versions.js');
-    return new ObjectVersions(await this.#sdk.client(), this.#requests, this.#place);
+    this.versions = new ObjectVersions(this.#http, this.#requests, this.#place);
   }
 
   #document(call: Call): Promise<AnswerElement> {
@@ -103,9 +92,8 @@ export class S3ObjectClient implements VersionedClient {
   }
 
   async risks(): Promise<readonly Risk[]> {
-    const { backupRisks } = await import('./backup-risks.js');
     const { isVersioned } = await this.versions.protection();
-    return backupRisks(await this.#sdk.client(), this.#requests, this.#place, isVersioned);
+    return backupRisks(this.#http, this.#requests, this.#place, isVersioned);
   }
 
   async create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void> {
@@ -196,15 +184,13 @@ export class S3ObjectClient implements VersionedClient {
   /** Returns the keys that may still exist. S3 reports the failures of single keys inside a successful answer. */
   async #deleteBatch(keys: readonly string[]): Promise<readonly string[]> {
     const objects = keys.map((key) => `<Object><Key>${escapeXml(key)}</Key></Object>`).join('');
-    const xml = Buffer.from(`<Delete xmlns="${S3_NAMESPACE}"><Quiet>true</Quiet>${objects}</Delete>`);
+    const call = await withDocument(
+      { method: 'POST', query: { delete: '' } },
+      'Delete',
+      `<Quiet>true</Quiet>${objects}`,
+    );
     try {
-      const result = await this.#document({
-        method: 'POST',
-        query: { delete: '' },
-        headers: { 'content-type': 'application/xml', 'content-md5': await md5Of([xml], systemClock) },
-        body: new UploadBody([xml], systemClock),
-        sha256: sha256(xml),
-      });
+      const result = await this.#document(call);
       const failed = new Set(result.all('Error').map((error) => error.textOf('Key')));
       return keys.filter((key) => failed.has(key) || failed.has(undefined));
     } catch (thrown) {
@@ -239,16 +225,13 @@ export class S3ObjectClient implements VersionedClient {
       'continuation-token': token,
       'max-keys': String(Math.min(limit, KEYS_PER_REQUEST_MAX)),
     };
-    const { page, Contents } = await withRestoreStatus(async (more) => {
-      const headers = { 'x-amz-optional-object-attributes': more.OptionalObjectAttributes?.join() };
-      const page = await this.#document({ method: 'GET', query, headers });
-      return { page, Contents: page.all('Contents').map(entryOf) };
-    });
+    const page = await withRestoreStatus((headers) => this.#document({ method: 'GET', query, headers }));
+    const entries = page.all('Contents').map(listedObject);
     const truncated = page.textOf('IsTruncated')?.trim().toLowerCase();
     const next = truncated === 'true' ? page.textOf('NextContinuationToken') : undefined;
     const isComplete = truncated === 'false' || (next !== undefined && next !== '' && next !== token);
     // A web page or a partial listing must not pass for the whole content of a disk.
-    if (!isComplete || !Contents.every(({ Size }) => Number.isSafeInteger(Size))) {
+    if (!isComplete || !entries.every(({ bytes }) => Number.isSafeInteger(bytes))) {
       throw new OperatingError('EIO', 'the store did not answer with a valid listing', {
         disk: this.address,
         hint: 'Check that the endpoint is the S3 API of the store, and that it supports ListObjectsV2.',
@@ -258,7 +241,7 @@ export class S3ObjectClient implements VersionedClient {
       // Consoles show a folder by means of an empty object whose key is the prefix itself.
       key?.startsWith(query.prefix) === true && key !== this.#prefix ? [key.slice(this.#prefix.length)] : [];
     return {
-      objects: Contents.flatMap((entry) => relative(entry.Key).map((key) => listedObject(key, entry))),
+      objects: entries.flatMap((entry) => relative(entry.key).map((key) => ({ ...entry, key }))),
       prefixes: page.all('CommonPrefixes').flatMap((each) => relative(each.textOf('Prefix'))),
       next,
     };

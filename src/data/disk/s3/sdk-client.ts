@@ -1,11 +1,10 @@
 /**
- * Creates a client of the AWS SDK. A store needs it only to find credentials and Amazon's endpoints, and for the rare
- * calls of a backup, so this file is loaded on demand.
+ * Creates a client of the AWS SDK, which sends no request to a store. It only finds and renews credentials, and knows
+ * Amazon's endpoints, so this file is loaded on demand.
  */
 import { S3Client } from '@aws-sdk/client-s3';
 import { systemClock } from '../../../base/async/clock.js';
 import { createAgents } from '../../../base/net/agents.js';
-import { followEndpoint, hostOfPrefix } from '../../../base/net/host-access.js';
 import type { StoreAddress } from './address.js';
 import { credentialsFor, type StoreCredentials } from './credentials.js';
 
@@ -19,7 +18,7 @@ const copyOf = ({ sessionToken, ...keys }: StoreCredentials) => ({
 
 export function createSdkClient(
   address: string,
-  { endpoint, region = 'us-east-1', profile, style, cluster, prefix }: StoreAddress,
+  { region = 'us-east-1', profile }: StoreAddress,
   ca: string | undefined,
   keys: StoreCredentials | undefined,
 ): S3Client {
@@ -29,9 +28,6 @@ export function createSdkClient(
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return new S3Client({
     region,
-    ...(endpoint !== undefined && {
-      endpoint: cluster === undefined ? endpoint : followEndpoint(cluster, hostOfPrefix(prefix), endpoint),
-    }),
     ...(credentials !== undefined && { credentials }),
     // An address must mean the same on every machine, whatever its AWS configuration is. The mode "auto" would ask the
     // metadata service.
@@ -39,14 +35,8 @@ export function createSdkClient(
     useDualstackEndpoint: false,
     useFipsEndpoint: false,
     defaultsMode: 'standard',
-    forcePathStyle: style === undefined ? endpoint !== undefined : style === 'path',
     maxAttempts: 1,
     retryMode: 'standard',
-    // Some stores refuse the SDK's default checksums, and the callers verify what they read (I6).
-    requestChecksumCalculation: 'WHEN_REQUIRED',
-    responseChecksumValidation: 'WHEN_REQUIRED',
-    expectContinueHeader: false,
-    cacheMiddleware: true,
     logger,
     requestHandler: { ...createAgents({ ca }), logger },
   });

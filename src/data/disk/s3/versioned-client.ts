@@ -1,7 +1,4 @@
-/**
- * What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. It does not
- * load the AWS SDK.
- */
+/** What a backup needs of an S3 store beyond `ObjectClient`: versions, Object Lock and a bandwidth limit. */
 import type { ListedObject, ObjectClient, ReadRange } from '../object/object-client.js';
 
 export interface WriteOptions {
@@ -63,6 +60,8 @@ export interface VersionedClient extends ObjectClient {
   /** Examines the settings of the bucket. */
   risks?(): Promise<readonly Risk[]>;
   readonly versions: Versions;
+  /** Whether the objects are files, so that a large read is no long request that may have to be repeated. */
+  readonly isLocal?: boolean;
   create(key: string, content: readonly Uint8Array[], options?: WriteOptions): Promise<void>;
   read(key: string, range?: ReadRange, signal?: AbortSignal, version?: string): Promise<Buffer>;
 }

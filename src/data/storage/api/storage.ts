@@ -6,6 +6,7 @@ import type { BlobId, DiskNumber, SegmentId } from '../../../base/data/ids.js';
 import type { ErrnoName, OperatingError } from '../../../base/errors.js';
 import type { Location } from '../../../base/data/location.js';
 import type { BlobSource, RemoteContent } from './direct.js';
+import type { Protection } from './protection.js';
 
 /**
  * A stored blob. `missing` lists the shards that were not written (disk 0 in the location), which make the blob
@@ -14,6 +15,12 @@ import type { BlobSource, RemoteContent } from './direct.js';
 export interface StoredBlob {
   readonly location: Location;
   readonly missing: readonly number[];
+}
+
+/** The bytes from `start` up to, but not including, `end`. */
+export interface ByteRange {
+  readonly start: number;
+  readonly end: number;
 }
 
 /** Says how a new blob is stored. */
@@ -148,6 +155,11 @@ export interface RebuildOptions {
   readonly healthy?: boolean;
   /** The move frees dead space on a disk that cannot punch holes, so it may use more of the reserve than heal. */
   readonly freesSpace?: boolean;
+  /**
+   * The shards leave the whole reserve of each disk unused, and this share of its size besides. Without it, they may
+   * use a part of the reserve.
+   */
+  readonly headroomShare?: number | undefined;
 }
 
 /** The space usage of one segment file. */
@@ -239,10 +251,23 @@ export interface Storage {
   verify(location: Location): Promise<boolean>;
   /**
    * Returns true if all of the blob can be read now. That may be so with more than m damaged shards, if each frame is
-   * good in k of them. The answer is remembered until a shard moves, a disk leaves or returns, or a read fails.
+   * good in k of them. The answer is remembered for a while (operations/readability.ts).
    * @param fresh reads the blob in any case
    */
   isReadable(location: Location, fresh?: boolean): Promise<boolean>;
+  /**
+   * The same for a range of the content. It reads only if the range lies in a `bad` shard, or needs a reconstruction
+   * that may succeed.
+   */
+  isRangeReadable(location: Location, range: ByteRange, bad: readonly number[]): Promise<boolean>;
+  /** Forgets which blobs and ranges were found readable. */
+  doubtReadability(): void;
+  /** @param bad the shards that are recorded as missing or damaged */
+  protectionOf(location: Location, bad: readonly number[]): Protection;
+  /** Returns the protection that a blob of this class would get now. */
+  protectionOfNewBlob(storageClass: number): Protection;
+  /** The data disks that cannot be read. */
+  readonly unavailableDisks: readonly DiskNumber[];
   /**
    * Makes everything written so far durable. Resolves to false if a sync failed and shards may have been moved (see
    * `onMoved`) since the call; the caller must then call it again.
@@ -385,18 +410,26 @@ export interface Storage {
    * of that disk only.
    */
   scan(filter?: SegmentFilter): AsyncIterable<FoundRecord>;
+  /** Leaves a record that no row names on its disk, and remembers it for `postponed`. */
+  postpone(record: FoundRecord): void;
   /**
-   * Frees the records of this epoch that `free` had to leave on an offline or read-only disk, if that disk takes writes
-   * again. `scan` finds those of earlier epochs.
-   * @param proceeds is awaited before each record, and ends the work if it resolves with false
-   * @returns the bytes of the records
-   * @throws OperatingError as `free`
+   * Yields and forgets the postponed records on the online disks. They include the records of this epoch that `free`
+   * had to leave on an offline or read-only disk; `scan` finds those of earlier epochs. One caller at a time may use
+   * it.
    */
-  freeMissed(proceeds: () => Promise<boolean>): Promise<number>;
+  postponed(): Iterable<FoundRecord>;
+  /** True if `postponed` has any. */
+  readonly hasPostponed: boolean;
+  /**
+   * Prepares a record that no row names for use: it makes the record durable, and drops it from the page cache so that
+   * a verification sees the media. Resolves with false if the disk has gone offline, or the file is gone.
+   * @throws OperatingError
+   */
+  syncRecord(record: FoundRecord): Promise<boolean>;
   /** Ensures that a power cut brings no freed record back. A failure sets `leavesRecords`. */
   syncFrees(): Promise<void>;
   /**
-   * Frees one unreferenced record.
+   * Frees one record of `scan` or `postponed`.
    * @throws OperatingError if the disk fails to read or free the record and is still online
    */
   freeRecord(record: FoundRecord): Promise<void>;
@@ -410,8 +443,11 @@ export interface Storage {
    * (I14).
    */
   reserveForIndexBackup(bytes: () => number): void;
-  /** Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`. */
-  roomBytes(): ReadonlyMap<DiskNumber, number>;
+  /**
+   * Returns the bytes that new blobs may take on each writable disk, by the figures of the last call of `capacity`.
+   * @param headroomShare gives the room for a rebuild with this `RebuildOptions.headroomShare` instead
+   */
+  roomBytes(headroomShare?: number): ReadonlyMap<DiskNumber, number>;
   /**
    * Returns the bytes by which the log and the index replicas may grow on the voters' disks while deletions can still
    * commit. It measures now.

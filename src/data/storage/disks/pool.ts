@@ -250,6 +250,10 @@ export class Pool {
     return member === undefined || member.state === 'failed';
   }
 
+  isMember(number: DiskNumber): boolean {
+    return this.#member(number) !== undefined;
+  }
+
   #member(number: DiskNumber): Member | undefined {
     return this.options.diskSet.membership.members.find((member) => member.number === number);
   }
@@ -263,9 +267,14 @@ export class Pool {
   }
 
   /** True if there is a writable disk for each shard of a new blob of this class. Free space is not considered. */
-  storesInFull({ k, m, disks }: ClassLayout): boolean {
+  storesInFull(layout: ClassLayout): boolean {
+    return this.placeableShards(layout) === layout.k + layout.m;
+  }
+
+  /** Returns how many shards of a new blob of this class find a writable disk. */
+  placeableShards({ k, m, disks }: ClassLayout): number {
     const online = this.space.dataMembers(disks).filter((each) => takesWrites(each) && each.member.state !== 'failed');
-    return shardsThatFit(online.map(zonedOf), this.zoneLimit(k, m, disks)) >= k + m;
+    return Math.min(k + m, shardsThatFit(online.map(zonedOf), this.zoneLimit(k, m, disks)));
   }
 
   /** Returns the most shards of one blob that a zone may hold. */

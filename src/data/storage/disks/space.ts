@@ -53,6 +53,8 @@ export class Space {
   #asking: Promise<void> | undefined;
   /** Calls under way. */
   readonly #asked = new Map<Disk, Promise<Answer | undefined>>();
+  /** The size of the records for which a disk was chosen, and which still wait for their places on it. */
+  readonly #claimedBytes = new Map<DiskNumber, number>();
   readonly #answers = new Map<DiskNumber, Answer>();
 
   constructor(diskSet: DiskSet, clock: Clock, segmentsOn: SegmentsOn) {
@@ -153,6 +155,14 @@ export class Space {
     return known === undefined ? 0 : Math.max(0, known.freeBytes - this.#unusedBytes(known, 1));
   }
 
+  /**
+   * Accounts for a record that begins (positive `bytes`) or ceases (negative) to wait for its place. Concurrent
+   * rebuilds would otherwise all count on the last room before the headroom.
+   */
+  claim(disk: DiskNumber, bytes: number): void {
+    this.#claimedBytes.set(disk, (this.#claimedBytes.get(disk) ?? 0) + bytes);
+  }
+
   /** Accounts for a record that was placed (positive `bytes`) or freed (negative). */
   take(disk: DiskNumber, bytes: number): void {
     const known = this.#known.get(disk);
@@ -179,15 +189,20 @@ export class Space {
   /**
    * Returns those of the members that are online and have room for `bytes` more.
    * @param reserve the fraction of the reserve to leave unused: 1 for new blobs, less for heal
+   * @param headroomShare the share of each disk's size to leave unused besides
    */
-  withRoom(members: readonly SetMember[], bytes: number, reserve: number): Candidate[] {
+  withRoom(members: readonly SetMember[], bytes: number, reserve: number, headroomShare?: number): Candidate[] {
     const candidates: Candidate[] = [];
     for (const { member, disk } of members) {
       const known = this.#known.get(member.number);
       if (!disk || !known) continue;
       const sparesSegment = reserve >= REPACK_RESERVE_LEFT && this.#segmentsOn(member.number)?.punchesHoles === false;
       const reserveLeft = sparesSegment ? Math.min(1, reserve + SEGMENT_RESERVE_SHARE) : reserve;
-      const freeBytes = known.freeBytes - this.#unusedBytes(known, reserveLeft);
+      let freeBytes = known.freeBytes - this.#unusedBytes(known, reserveLeft);
+      if (headroomShare !== undefined) {
+        freeBytes -= Math.ceil(known.totalBytes * headroomShare);
+        freeBytes -= this.#claimedBytes.get(member.number) ?? 0;
+      }
       if (freeBytes >= bytes) candidates.push({ disk: member.number, zone: member.zone, freeBytes });
     }
     return candidates;

@@ -22,6 +22,7 @@ import type { Location } from '../../../base/data/location.js';
 import { nativeIo } from '../../../base/native/native-io.js';
 import type { DiskFile } from '../../disk/device/disk.js';
 import { frameTable, SCAN_FIELDS, type ShardRecord, type StripeGeometry } from '../../disk/device/stripe.js';
+import type { FoundRecord } from '../api/storage.js';
 import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../limits.js';
 
 export const RECORD_MAGIC = Buffer.from('OSTKSHRD', 'latin1');
@@ -273,4 +274,10 @@ function checkHeader(header: RecordHeader): void {
     throw new DecodeError(`shard of ${shardBytes} bytes`);
   }
   if (shardBytes > RECORD_FRAMES_MAX * FRAME_BYTES) throw new DecodeError(`shard of ${shardBytes} bytes`);
+}
+
+/** Lists the records that a location names. */
+export function recordsOf({ blob, bytes, k, shards }: Location): FoundRecord[] {
+  const records = shards.map((place, shard) => ({ blob, shard, ...place, bytes: recordBytesOf(bytes, k) }));
+  return records.filter(({ disk }) => disk !== NO_DISK);
 }

@@ -9,21 +9,21 @@
 import { LRUCache } from 'lru-cache';
 import { assert } from '../../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../../base/errors.js';
-import { NO_DISK, segmentEpoch, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
+import { segmentEpoch, type DiskNumber, type SegmentId } from '../../../base/data/ids.js';
 import { COMPACT_DEAD_SHARE_MIN, COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from '../../../base/limits.js';
 import type { Location } from '../../../base/data/location.js';
 import type { DiskFile, Disk } from '../../disk/device/disk.js';
 import { freeRecordSpace } from '../format/freed-record.js';
 import { isFull, type Pool } from '../disks/pool.js';
-import { recordBytesOf, type RecordHeader } from '../format/record.js';
+import { recordsOf, type RecordHeader } from '../format/record.js';
 import { recordAt, SegmentWalk } from '../segments/scanner.js';
 import { SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
-import { MissedFrees } from './missed-frees.js';
+import { PostponedFrees } from './postponed-frees.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
 import type { Segment } from '../segments/segment.js';
 import type { DiskSegments } from '../segments/disk-segments.js';
 import type { FoundRecord, SegmentUse, SegmentFilter } from '../api/storage.js';
-import { DISCARDED_BLOBS_MAX, RECORD_HEADER_BYTES, SYNCED_FREES_MAX } from '../limits.js';
+import { DISCARDED_RECORDS_MAX, RECORD_HEADER_BYTES, SYNCED_FREES_MAX } from '../limits.js';
 
 /** What a scan learned of a segment of an earlier epoch. Bounded by the number of segment files. */
 interface Sealed {
@@ -51,9 +51,9 @@ export class Freeing {
   readonly #pool: Pool;
   readonly #sealed = new Map<string, Sealed>();
   readonly #checking = new Set<string>();
-  /** The locations that `discard` has not been able to free yet. */
-  readonly #discarded = new Set<Location>();
-  readonly #missed = new MissedFrees();
+  /** The records that `discard` has not been able to free yet. */
+  readonly #discarded = new Set<FoundRecord>();
+  readonly #postponed: PostponedFrees;
   /** The segments of each disk in which records were freed last. Freeing does not sync them. */
   readonly #unsynced = new Map<DiskSegments, LRUCache<SegmentId, true>>();
   /**
@@ -68,6 +68,7 @@ export class Freeing {
 
   constructor(pool: Pool) {
     this.#pool = pool;
+    this.#postponed = new PostponedFrees(pool.options.epoch);
   }
 
   /**
@@ -76,11 +77,7 @@ export class Freeing {
    */
   async free(location: Location): Promise<void> {
     await this.#pool.pins.idle(location.blob);
-    const bytes = recordBytesOf(location.bytes, location.k);
-    const places = location.shards.filter(({ disk }) => disk !== NO_DISK);
-    const outcomes = await allSettled(
-      places.map(({ disk, segment, offset }) => this.#freeAt(disk, segment, offset, bytes)),
-    );
+    const outcomes = await allSettled(recordsOf(location).map((record) => this.#freeAt(record)));
     for (const outcome of outcomes) {
       if (outcome.status === 'rejected') throw outcome.reason;
     }
@@ -90,45 +87,67 @@ export class Freeing {
    * Like `free`, for a blob that no row references. No caller would retry, so a failure is remembered here for `retry`.
    */
   async discard(location: Location): Promise<void> {
-    try {
-      await this.free(location);
-    } catch (thrown) {
-      if (this.#discarded.size < DISCARDED_BLOBS_MAX) this.#discarded.add(location);
-      else this.#pool.leavesRecords = true;
-      const { code, message } = asOperatingError(thrown);
-      this.#pool.options.log('warn', `could not free the space of blob ${location.blob} yet: ${message}`, { code });
-    }
+    await this.#pool.pins.idle(location.blob);
+    const discard = async (record: FoundRecord): Promise<void> => {
+      try {
+        await this.#freeAt(record);
+      } catch (thrown) {
+        if (this.#discarded.size < DISCARDED_RECORDS_MAX) this.#discarded.add(record);
+        else this.#pool.leavesRecords = true;
+        const { code, message } = asOperatingError(thrown);
+        this.#pool.options.log('warn', `could not free the space of blob ${location.blob} yet: ${message}`, { code });
+      }
+    };
+    await Promise.all(recordsOf(location).map(discard));
   }
 
-  /** Tries again to free the discarded blobs. Called after each sync and on close. */
+  /** Tries again to free the discarded records. Called after each sync and on close. */
   async retry(): Promise<void> {
     // Each stays in the set until it is freed, because `leavesRecords` may be read in the meantime.
-    for (const location of [...this.#discarded]) {
+    for (const record of [...this.#discarded]) {
       try {
-        await this.free(location);
-        this.#discarded.delete(location);
+        await this.#freeAt(record);
+        this.#discarded.delete(record);
       } catch (thrown) {
         asOperatingError(thrown);
       }
     }
   }
 
-  /** See `Storage.freeMissed`. */
-  async freeMissed(proceeds: () => Promise<boolean>): Promise<number> {
-    let freedBytes = 0;
-    for (const disk of this.#missed.disks) {
-      if (this.#pool.failed(disk)) this.#missed.forget(disk);
-      while (this.#takesWrites(disk) && (await proceeds())) {
-        const record = this.#missed.take(disk);
-        if (record === undefined) break;
-        await this.#freeAt(disk, record.segment, record.offset, record.bytes).catch((error: unknown) => {
-          this.#missed.add(disk, record);
-          throw error;
-        });
-        freedBytes += record.bytes;
+  /** See `Storage.postpone`. */
+  postpone(record: FoundRecord): void {
+    this.#pool.leavesRecords = true;
+    this.#pool.noteUnfreed(record.segment);
+    this.#postponed.add(record);
+  }
+
+  get hasPostponed(): boolean {
+    return this.#postponed.disks.some((disk) => this.#pool.options.diskSet.disk(disk) !== undefined);
+  }
+
+  /** See `Storage.postponed`. */
+  *postponed(): Generator<FoundRecord, void, undefined> {
+    for (const disk of this.#postponed.disks) {
+      if (!this.#pool.isMember(disk)) this.#postponed.forget(disk);
+      for (const record of this.#postponed.take(disk)) {
+        if (this.#pool.options.diskSet.disk(disk) === undefined) break;
+        yield record;
       }
     }
-    return freedBytes;
+  }
+
+  /** See `Storage.syncRecord`. */
+  async syncRecord({ disk, segment }: FoundRecord): Promise<boolean> {
+    const diskSegments = this.#pool.segmentsOn(disk);
+    // Only `Syncer` may sync a segment that is in use, because it must learn of a failure. It has synced this record.
+    const isSynced = diskSegments.own.get(segment)?.trusted === true || this.#pool.isReadOnly(disk);
+    return this.#withFile(diskSegments, segment, 'write', async (file) => {
+      if (!isSynced) {
+        await file.sync();
+        await file.disk.syncDirectory(SEGMENT_DIRECTORY);
+      }
+      await file.dropCache();
+    });
   }
 
   /** See `Storage.syncFrees`. */
@@ -161,16 +180,15 @@ export class Freeing {
     return this.#pool.leavesRecords || this.#discarded.size > 0 || hasStore;
   }
 
-  async #freeAt(disk: DiskNumber, segment: SegmentId, offset: number, bytes: number): Promise<void> {
+  async #freeAt(record: FoundRecord): Promise<void> {
+    const { disk, segment, offset, bytes } = record;
     const diskSegments = this.#pool.segmentsOn(disk);
     const own = diskSegments.own.get(segment);
     own?.forget(offset);
-    // On an offline or read-only disk the record remains until `freeMissed` or a scan finds it.
+    // On an offline or read-only disk the record remains until `postponed` or a scan yields it.
     const leave = (): void => {
       this.#pool.noteUnfreed(segment);
-      if (own && !this.#takesWrites(disk) && !this.#pool.failed(disk)) {
-        this.#missed.add(disk, { segment, offset, bytes });
-      }
+      if (own && !this.#takesWrites(disk) && this.#pool.isMember(disk)) this.#postponed.add(record);
     };
     if (this.#pool.isReadOnly(disk)) {
       this.#pool.leavesRecords = true;
@@ -489,19 +507,18 @@ export class Freeing {
   }
 
   /** See `Storage.freeRecord`. */
-  async freeRecord({ blob, shard, disk, segment, offset }: FoundRecord): Promise<void> {
-    assert(
-      segmentEpoch(segment) < this.#pool.options.epoch,
-      `segment ${segment} is of this epoch: its records are not found but known`,
-    );
+  async freeRecord(record: FoundRecord): Promise<void> {
+    const { blob, shard, disk, segment, offset } = record;
     await this.#pool.pins.idle(blob);
     const diskSegments = this.#pool.segmentsOn(disk);
+    // A record of this epoch is known without its header, which may be torn.
+    if (segmentEpoch(segment) === this.#pool.options.epoch) return this.#freeAt(record);
     let header: RecordHeader | undefined;
     await this.#withFile(diskSegments, segment, 'read', async (file) => {
       header = recordAt(await file.read(offset, RECORD_HEADER_BYTES), offset, this.#identity(diskSegments, segment));
     });
     if (header?.blob !== blob || header.shard !== shard) return;
-    await this.#freeAt(disk, segment, offset, RECORD_HEADER_BYTES + header.shardBytes);
+    await this.#freeAt({ ...record, bytes: RECORD_HEADER_BYTES + header.shardBytes });
   }
 }
 

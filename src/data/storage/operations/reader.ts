@@ -37,7 +37,10 @@ interface Opened {
 const OWN_BUFFERS_KEPT = 8;
 const NO_PROBES: ReadonlyMap<DiskNumber, Probe> = new Map();
 
-/** Whether damage is counted and reported. A caller that already knows of suspect shards passes `quiet`. */
+/**
+ * Whether damage is counted and reported. A caller that already knows of suspect shards passes `quiet`, and then gets
+ * no answer from a store's cache.
+ */
 type Findings = 'report' | 'quiet';
 
 /** The shards that a read may use without comparing them first. */
@@ -96,9 +99,14 @@ export class Reader {
     });
   }
 
-  #fetchFromAll(location: Location, offset: number, out: Uint8Array): Promise<void> {
-    if (location.digests === undefined) return this.#fetchWithoutDigests(location, offset, out, 'report');
-    return this.#fetch(location, presentShards(location), offset, out, 'report');
+  /** Works like `read` on a pinned blob, but reports no damage. */
+  examine(location: Location, offset: number, out: Uint8Array): Promise<void> {
+    return this.#fetchFromAll(location, offset, out, 'quiet');
+  }
+
+  #fetchFromAll(location: Location, offset: number, out: Uint8Array, findings: Findings = 'report'): Promise<void> {
+    if (location.digests === undefined) return this.#fetchWithoutDigests(location, offset, out, findings);
+    return this.#fetch(location, presentShards(location), offset, out, findings);
   }
 
   /**
@@ -107,9 +115,12 @@ export class Reader {
   async #fetchWithoutDigests(location: Location, offset: number, out: Uint8Array, findings: Findings): Promise<void> {
     const all = presentShards(location);
     const trusted = trustedShards(location);
-    if (trusted.length === all.length) return this.#fetch(location, all, offset, out, findings);
     const { diskSet } = this.#pool.options;
-    if (trusted.filter((shard) => diskSet.disk(placeOf(location, shard).disk)).length >= location.k) {
+    const isOnline = (shard: number): boolean => diskSet.disk(placeOf(location, shard).disk) !== undefined;
+    // With fewer than k shards no parity is used.
+    const needsNoComparison = trusted.length === all.length || all.filter(isOnline).length < location.k;
+    if (needsNoComparison) return this.#fetch(location, all, offset, out, findings);
+    if (trusted.filter(isOnline).length >= location.k) {
       try {
         await this.#fetch(location, trusted, offset, out, findings);
         return;
@@ -356,15 +367,14 @@ export class Reader {
         attempt === 0 ? slowDisks.begin((waitedMs) => this.#prefetcher.excuses(asked, waitedMs)) : undefined;
       const enough = timed ? location.k : shards.length;
       const { opened, leftOut, deleted } = await this.#open(location, shards, findings, enough);
+      const known = this.#records(location, opened);
+      const records = findings === 'quiet' ? known.map((record) => ({ ...record, uncached: true })) : known;
       try {
-        if (opened.length < location.k) throw tooFewOnline(location, opened.length);
-        const failures = await stripeIo.fetch(
-          geometryOf(location),
-          this.#records(location, opened),
-          offset,
-          out,
-          timed?.hedging,
-        );
+        if (opened.length < location.k) {
+          await this.#fetchWithoutParity(location, records, offset, out);
+          return;
+        }
+        const failures = await stripeIo.fetch(geometryOf(location), records, offset, out, timed?.hedging);
         const late = failures.filter(({ error }) => error.code === 'ETIME').map(({ shard }) => shard);
         timed?.ended(asked, this.#probes(location, [...late, ...leftOut]));
         if (findings === 'report') {
@@ -382,7 +392,7 @@ export class Reader {
         const hasty = timed !== undefined && (timed.hedged || leftOut.length > 0 || opened.length < shards.length);
         if (attempt === 0 && (changed || hasty)) continue;
         if (attempt === 1 && changed) continue;
-        const byFrames = new FrameFetch(stripeIo, geometryOf(location), this.#records(location, opened), offset, out);
+        const byFrames = new FrameFetch(stripeIo, geometryOf(location), records, offset, out);
         const outcome = opened.length < location.k ? thrown : await byFrames.run(thrown);
         if (outcome instanceof OperatingError) {
           if (findings === 'report') await this.#accountLost(location, opened);
@@ -393,6 +403,30 @@ export class Reader {
       } finally {
         for (const { held } of opened) held.release();
       }
+    }
+  }
+
+  /**
+   * Reads a range from the data shards that hold it, which needs no other shard.
+   * @throws OperatingError EIO
+   */
+  async #fetchWithoutParity(
+    location: Location,
+    records: readonly ShardRecord[],
+    offset: number,
+    out: Uint8Array,
+  ): Promise<void> {
+    const { shardBytes } = geometryOf(location);
+    for (let at = 0; at < out.length;) {
+      const shard = Math.floor((offset + at) / shardBytes);
+      const within = offset + at - shard * shardBytes;
+      const part = out.subarray(at, at + shardBytes - within);
+      const record = records.find((each) => each.shard === shard);
+      const fetching =
+        record && this.#pool.options.stripeIo.fetch(aloneGeometry(location), [{ ...record, shard: 0 }], within, part);
+      const isRead = await fetching?.then(() => true, unreadable);
+      if (isRead !== true) throw tooFewOnline(location, records.length);
+      at += part.length;
     }
   }
 

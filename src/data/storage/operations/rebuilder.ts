@@ -120,7 +120,7 @@ export class Rebuilder {
   async #remake(
     progress: Progress,
     shards: readonly number[],
-    { avoid, targets, freesSpace }: RebuildOptions,
+    { avoid, targets, freesSpace, headroomShare }: RebuildOptions,
   ): Promise<void> {
     const { reader, writer } = this.#dependencies;
     const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
@@ -134,6 +134,7 @@ export class Rebuilder {
       avoid,
       targets,
       freesSpace,
+      headroomShare,
     });
     progress.now = this.#keepPlaces(withPlaces(progress.now, result, shards), progress.before, result.unplaced);
     progress.unplaced.push(...result.unplaced);
@@ -163,7 +164,11 @@ export class Rebuilder {
   }
 
   /** Copies one shard from its place. False: it is not good there. Where no other disk takes it, it stays. */
-  async #copy(progress: Progress, shard: number, { avoid, targets, freesSpace }: RebuildOptions): Promise<boolean> {
+  async #copy(
+    progress: Progress,
+    shard: number,
+    { avoid, targets, freesSpace, headroomShare }: RebuildOptions,
+  ): Promise<boolean> {
     const { reader, writer, damaged } = this.#dependencies;
     const from = progress.now;
     let bad: ErrnoName | undefined;
@@ -184,6 +189,7 @@ export class Rebuilder {
         avoid,
         targets,
         freesSpace,
+        headroomShare,
       });
       progress.reason ??= result.reason;
       if (result.unplaced.length > 0) return true;

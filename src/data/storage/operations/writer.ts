@@ -18,7 +18,7 @@ import type { ShardFailure, ShardRecord, StoreWatch } from '../../disk/device/st
 import { freeRecordSpace } from '../format/freed-record.js';
 import type { Awaited } from '../disks/late-disks.js';
 import { MISSING } from '../format/location-codec.js';
-import { choosePlaces, rotate, shardsThatFit, type Zoned } from '../disks/placement.js';
+import { choosePlaces, rotate, shardsThatFit, type Candidate, type Zoned } from '../disks/placement.js';
 import { isFull, zonedOf, type Pool } from '../disks/pool.js';
 import { recordBytesOf, shardRecord } from '../format/record.js';
 import type { LiveBlob } from '../segments/segment.js';
@@ -29,7 +29,7 @@ import { COMPACT_RESERVE_LEFT, REPACK_RESERVE_LEFT } from '../limits.js';
 /**
  * Why shards are written:
  * - `store` writes all shards or fails with ENOSPC. It leaves shards out only if disks are offline.
- * - `heal` writes as many as find room, and may use half of the reserve.
+ * - `heal` writes as many as find room, and may use half of the reserve unless it has to leave a headroom.
  * - `move` may use all of the reserve, because the log's barrier waits for it. It fails if fewer than k shards would be
  *   left.
  */
@@ -39,7 +39,8 @@ export type Purpose = 'store' | 'heal' | 'move';
 const RESERVE_LEFT: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, move: 0 };
 
 /** A repack leaves less than heal does, so that it can make room for a heal that has used up its share. */
-function reserveLeft({ purpose, usesReserve, freesSpace }: WriteRequest): number {
+function reserveLeft({ purpose, usesReserve, freesSpace, headroomShare }: WriteRequest): number {
+  if (headroomShare !== undefined) return 1;
   if (freesSpace === true) return COMPACT_RESERVE_LEFT;
   return usesReserve === true ? REPACK_RESERVE_LEFT : RESERVE_LEFT[purpose];
 }
@@ -60,6 +61,8 @@ export interface WriteRequest {
   readonly usesReserve?: boolean | undefined;
   /** See `RebuildOptions.freesSpace`. */
   readonly freesSpace?: boolean | undefined;
+  /** See `RebuildOptions.headroomShare`. */
+  readonly headroomShare?: number | undefined;
   /** The blob's location, in which the shards to be written are missing. */
   readonly location: Location;
   readonly shards: readonly number[];
@@ -239,9 +242,15 @@ export class Writer {
     const others = this.#free(write).filter(
       ({ member }) => member.state === 'active' && !write.full.has(member.number),
     );
-    const roomy = this.#pool.space.withRoom(others, recordBytesOf(location.bytes, k), reserveLeft(write.request));
+    const roomy = this.#withRoom(write, others);
     const quick = roomy.filter(({ disk }) => !late.includes(disk) && !this.#pool.isSlow(disk));
     return shardsThatFit(quick, limit, taken) >= Math.max(late.length, write.pending.length);
+  }
+
+  /** Returns those of the members that have room for a shard, beyond what the request must leave unused. */
+  #withRoom({ request }: Write, members: readonly SetMember[]): Candidate[] {
+    const recordBytes = recordBytesOf(request.location.bytes, request.location.k);
+    return this.#pool.space.withRoom(members, recordBytes, reserveLeft(request), request.headroomShare);
   }
 
   /** The writable members that may take a shard of the blob. */
@@ -260,15 +269,15 @@ export class Writer {
 
   #choosePlaces(write: Write): DiskNumber[] {
     const { request, pending } = write;
-    const { k, m, blob, bytes } = request.location;
-    const { space, options } = this.#pool;
+    const { k, m, blob } = request.location;
+    const { options } = this.#pool;
     const used = new Set(write.shards.map(({ disk }) => disk));
     const taken = [...used].filter((disk) => disk !== NO_DISK).map((disk) => this.#pool.zoneOf(disk));
     const limit = this.#pool.zoneLimit(k, m, write.group);
     const all = this.#free(write);
     const online = this.#taking(all, pending.length, limit, taken);
     const roomy = online.filter(({ member }) => !write.full.has(member.number));
-    let candidates = space.withRoom(roomy, recordBytesOf(bytes, k), reserveLeft(request));
+    let candidates = this.#withRoom(write, roomy);
     // Slow disks only where the others have no room.
     const quick = candidates.filter(({ disk }) => !this.#pool.isSlow(disk));
     if (shardsThatFit(quick, limit, taken) >= pending.length) candidates = quick;
@@ -316,6 +325,7 @@ export class Writer {
       const diskSegments = this.#pool.segmentsOn(disk);
       const object = diskSegments.disk;
       const take = async (): Promise<void> => {
+        space.claim(disk, size);
         try {
           const place = await diskSegments.take(size, space.totalBytes(disk), space.roomBytes(disk));
           // The write has stopped waiting for this disk.
@@ -324,6 +334,8 @@ export class Writer {
           places.push({ shard: must(pending[index], 'no more disks than shards'), disk, place });
         } catch (thrown) {
           if (!givenUp.has(disk)) this.#noteFailure(write, disk, object, thrown);
+        } finally {
+          space.claim(disk, -size);
         }
       };
       return { disk, object, done: take() };

@@ -21,6 +21,7 @@ import {
   unverifiedLoansKey,
 } from '../../../metadata/index/schema/pool-rows.js';
 import { encodeMirror } from '../../../metadata/index/schema/mirror-rows.js';
+import { encodePurge } from '../../../metadata/index/schema/purge-rows.js';
 import {
   inodeKey,
   parseGarbageKey,
@@ -106,6 +107,7 @@ const RULES: Partial<Record<TableName, Rule>> = {
   conversion: 'the row is removed; "ostraka class convert" finds the data that still has to be converted',
   classWalk: 'the row is removed; you must repeat the last "ostraka class set"',
   snapshot,
+  purge,
   replica: mirror,
   received: 'the snapshot stays, but no later transfer can continue from it',
   binding: 'the row is removed; a transfer that needs it is undone, and must be sent again',
@@ -192,6 +194,14 @@ function snapshot(key: Buffer): Remedy {
     repair: `the snapshot is named "${unknownSnapshot(id).name}", and loses its time and its hold`,
     apply: recreateSnapshot(id),
   };
+}
+
+function purge(key: Buffer): Remedy {
+  const id = attempt(() => parseNumberKey(key));
+  if (id === undefined) return dropped(key, 'the row is removed');
+  const repair =
+    'the record of a purge loses its path, and no transfer continues from a snapshot that is older than it';
+  return rewritten(key, repair, async ({ snapshots }) => encodePurge(snapshots.unknownPurge(id)));
 }
 
 /** The directory stays read-only, because it may be a mixture of two states. */

@@ -90,7 +90,7 @@ class SnapshotCheck {
   }
 
   #state(id: number): SavedState {
-    return new SavedState(this.reading.view, id, { yield: () => this.reading.pause(0) }, this.#full.has(id));
+    return new SavedState(this.reading.view, { id }, { yield: () => this.reading.pause(0) }, this.#full.has(id));
   }
 
   #needs(id: number): void {

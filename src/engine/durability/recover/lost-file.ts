@@ -15,7 +15,6 @@ import { decodeInode, type InodeRow } from '../../../metadata/index/schema/inode
 import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
 import { extentRange, inodeKey } from '../../../metadata/index/schema/tables.js';
 import { extentOfRow } from '../../namespace/content/content.js';
-import { isKnownLost } from '../../namespace/content/known-losses.js';
 import type { Piece } from '../../namespace/content/lost-extents.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { SavedState } from '../../history/snapshots/saved-state.js';
@@ -62,15 +61,12 @@ export class LostFile {
   /** @throws OperatingError ENOENT; EBUSY if a disk is offline */
   static async open(options: LostFileOptions, { ino, snapshot = Infinity }: FileId): Promise<LostFile> {
     checkDisks(options.diskSet);
-    const state = new SavedState(options.index, snapshot, options.clock);
+    const state = new SavedState(options.index, { id: snapshot }, options.clock);
     const value = (await state.get(inodeKey(ino))) ?? refuse('ENOENT', `there is no inode ${ino}`);
     return new LostFile(options, state, decodeInode(ino, value));
   }
 
-  /**
-   * Yields the file's own extents that are in lost blobs. In a snapshot, those are the ones that it has saved. An
-   * extent may be readable all the same, if it lies in a shard that is left.
-   */
+  /** Yields the file's own extents that have lost data. In a snapshot, those are the ones that it has saved. */
   async *lostExtents(from = 0): AsyncGenerator<LostExtent, void, undefined> {
     const { index, clock } = this.options;
     const { ino, generation } = this.inode;
@@ -80,9 +76,7 @@ export class LostFile {
         const extent = extentOfRow(row);
         if (extent.kind === 'inline') continue;
         const { location, pieces } = await this.#read(extent);
-        if (lostBytesOf(pieces) > 0 || (await isKnownLost(this.options, location))) {
-          yield { row, extent, location, pieces };
-        }
+        if (lostBytesOf(pieces) > 0) yield { row, extent, location, pieces };
       }
     }
   }

@@ -7,7 +7,7 @@
  *                                └──nothing more can be moved──▶ unfinished, with the reason
  *
  * A disk is reported as empty only if every blob row can be decoded, because a blob with a damaged row may have a shard
- * on it.
+ * on it. While data cannot be read, the search for old copies must have ended too, because it may find some there.
  *
  * The job needs no cursor. The membership records which disks are draining, and an interrupted drain finds the
  * remaining shards in the rows. The daemon's job runner runs it.
@@ -31,6 +31,9 @@ export interface DrainOptions extends RebuilderOptions {
   readonly disks: Disks;
   readonly usage: Usage;
   readonly log: Log;
+  /** Returns whether the disks are being searched for old copies of shards. */
+  readonly isSearching?: () => boolean;
+  readonly hasUnreadableData?: () => Promise<boolean>;
 }
 
 /** The result of a drain. The field names appear in `--json`. */
@@ -63,6 +66,8 @@ const POLL_MS = 200;
 export class Drain implements JobKind {
   readonly kind = 'drain';
   readonly priority = JOB_PRIORITIES.drain;
+  /** The search must not give way to the drain while this is true. */
+  waitsForSearch = false;
   readonly #options: DrainOptions;
   readonly #rebuilder: Rebuilder;
   readonly #pace: Pace;
@@ -90,11 +95,17 @@ export class Drain implements JobKind {
    * @throws JobUnfinished with its DrainResult if some shards could not be moved
    */
   async run(context: JobContext): Promise<DrainResult> {
-    const { index } = this.#options.namespace.metadataStore;
+    const { namespace, isSearching, hasUnreadableData } = this.#options;
+    const { index } = namespace.metadataStore;
     const moved: Moved = { shards: 0, bytes: 0, raced: false, failure: undefined };
     for (let pass = 1; ; pass++) {
       const disks = this.draining();
+      const mayFindShards = isSearching?.() === true && (await hasUnreadableData?.()) === true;
       const { left, damagedRows } = await this.#measure(context, disks);
+      if (left === 0 && mayFindShards && disks.size > 0) {
+        await this.#awaitSearch(context);
+        continue;
+      }
       const result = { emptyDisks: [], movedShards: moved.shards, movedBytes: moved.bytes, leftShards: left };
       if (left === 0) {
         await index.durable();
@@ -126,6 +137,20 @@ export class Drain implements JobKind {
           result,
         );
       }
+    }
+  }
+
+  async #awaitSearch(context: JobContext): Promise<void> {
+    const { clock, isSearching } = this.#options;
+    context.progress.message = 'searching for old copies';
+    this.waitsForSearch = true;
+    try {
+      while (isSearching?.() === true && this.draining().size > 0) {
+        await context.checkpoint();
+        await clock.sleep(POLL_MS);
+      }
+    } finally {
+      this.waitsForSearch = false;
     }
   }
 

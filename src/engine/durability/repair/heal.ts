@@ -9,6 +9,8 @@
  *                                                            └──nothing more can be done now──▶ unfinished, with the
  *                                                            reason
  *
+ * What can still be read of a blob that cannot be rebuilt moves to a new blob (rescue.ts).
+ *
  * It also rebuilds the shards on disks that count as dead. The table does not list those, because they are good again
  * if the disk returns.
  *
@@ -26,10 +28,11 @@ import { locationOf } from '../../namespace/packing/blob-users.js';
 import { recordBytesOf } from '../../../data/storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { checkPace, Pace, type Usage } from '../jobs/pace.js';
-import type { DeadShards } from './dead-shards.js';
+import type { DeadShards, RebuildAllowance } from './dead-shards.js';
 import { HEAL_ROUNDS_MAX, HEAL_SHARE } from '../limits.js';
 import { countInconsistent, inconsistentText } from '../survey/parity.js';
 import { Rebuilder, type RebuilderOptions } from './rebuild.js';
+import { canRescue, rescueReadable, type RescueOptions } from './rescue.js';
 import { SegmentFiles } from '../survey/segment-files.js';
 import {
   countBlobs,
@@ -44,6 +47,9 @@ import {
 } from '../survey/survey.js';
 
 export interface HealOptions extends RebuilderOptions {
+  readonly namespace: RebuilderOptions['namespace'] & RescueOptions['namespace'];
+  /** Releases the blobs that are kept for the newest index backup. */
+  readonly releaseOld?: () => Promise<unknown>;
   readonly deadDisks?: DeadShards | undefined;
   readonly disks: Disks;
   readonly usage: Usage;
@@ -68,6 +74,10 @@ interface Task {
   readonly spare: number;
   /** A frame was good in fewer than k shards, so the rebuild succeeds only if one of them can be read after all. */
   readonly doubtful: boolean;
+  /** Set if some of the shards are on dead disks. */
+  readonly headroomShare: number | undefined;
+  /** The number of shards on dead disks that wait for the next pass. */
+  readonly deferred: number;
 }
 
 /** What one round has rebuilt. */
@@ -111,7 +121,7 @@ export class Heal implements JobKind {
     for await (const task of this.#tasks(undefined, async () => undefined)) {
       if (doubtful || !task.doubtful) return true;
     }
-    return false;
+    return canRescue(this.#options);
   }
 
   /**
@@ -126,6 +136,9 @@ export class Heal implements JobKind {
     let healedBytes = 0;
     for (let round = 1; ; round++) {
       const healed = await this.#rebuildAll(context);
+      const rescuedBlobs = await rescueReadable(this.#options, () => context.checkpoint());
+      if (rescuedBlobs > 0) await this.#options.releaseOld?.();
+      healed.blobs += rescuedBlobs;
       healedBlobs += healed.blobs;
       healedBytes += healed.bytes;
       // The count must not include repairs that a power cut could still undo.
@@ -160,7 +173,7 @@ export class Heal implements JobKind {
       countBlobs(
         index,
         clock,
-        this.#options,
+        { disks: this.#options.disks, unreadable: namespace.unreadable },
         (location) => files.gone(location),
         async (blobs) => {
           context.progress.message = `counting, ${plural(blobs, 'blob')} so far`;
@@ -192,9 +205,9 @@ export class Heal implements JobKind {
         this.#tasks(spare, () => context.checkpoint()),
         this.#pace,
         between,
-        async ({ location, shards }) => {
+        async ({ location, shards, headroomShare }) => {
           try {
-            const rebuilt = await this.#rebuilder.rebuild(location, shards);
+            const rebuilt = await this.#rebuilder.rebuild(location, shards, { headroomShare });
             const bytes = shards.length * recordBytesOf(location.bytes, location.k);
             progress.advance(bytes, 1);
             if (rebuilt === undefined) healed.raced = true;
@@ -216,9 +229,10 @@ export class Heal implements JobKind {
   async #workload(checkpoint: () => Promise<void>): Promise<Workload> {
     const workload: Workload = { blobs: [], bytes: 0 };
     for (let spare = 0; spare < BLOB_SHARDS_MAX; spare++) workload.blobs[spare] = 0;
-    for await (const { location, shards, spare } of this.#tasks(undefined, checkpoint)) {
+    for await (const { location, shards, spare, deferred } of this.#tasks(undefined, checkpoint)) {
       workload.blobs[spare] = (workload.blobs[spare] ?? 0) + 1;
-      workload.bytes += shards.length * recordBytesOf(location.bytes, location.k);
+      if (deferred > 0) workload.blobs[spare + 1] = (workload.blobs[spare + 1] ?? 0) + 1;
+      workload.bytes += (shards.length + deferred) * recordBytesOf(location.bytes, location.k);
     }
     return workload;
   }
@@ -254,16 +268,20 @@ export class Heal implements JobKind {
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
     const { namespace, deadDisks } = this.#options;
     let location = await locationOf(namespace.metadataStore, blob);
-    let hasRoom = false;
+    let allowance: RebuildAllowance | undefined;
     if (location !== undefined && deadDisks !== undefined && deadDisks.shardsOf(location).length > 0) {
-      hasRoom = await deadDisks.makeRoom(location);
+      // The repair of a listed shard comes first, and may use the reserve.
+      const good = new DiskView(this.#options.disks).good(location, deadDisks.shardsOf(location));
+      allowance = await deadDisks.makeRoom(location, bad.length === 0 && good <= location.k);
       // The repacker may have freed this very blob.
       location = await locationOf(namespace.metadataStore, blob);
     }
     // It is unknown which shards of an inconsistent blob are right, so none is rewritten.
     if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);
-    const dead = hasRoom ? (deadDisks?.shardsOf(location) ?? []) : [];
+    const allDead = allowance === undefined ? [] : (deadDisks?.shardsOf(location) ?? []);
+    const dead = allDead.slice(0, allowance?.shardsMax);
+    const deferred = allDead.length - dead.length;
     const shards = [...new Set([...bad, ...view.missing(location), ...dead])].sort((a, b) => a - b);
     if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) {
       return undefined;
@@ -273,7 +291,7 @@ export class Heal implements JobKind {
     // The shards may be damaged in different frames. If not, a read error may have been transient, so the rebuild is
     // still worth a try.
     const doubtful = spare < 0 && !(await this.#options.storage.isReadable(location));
-    return { location, shards, spare: Math.max(0, spare), doubtful };
+    return { location, shards, spare: Math.max(0, spare), doubtful, deferred, headroomShare: allowance?.headroomShare };
   }
 
   async #reason(result: BlobCount, failure: string | undefined): Promise<string> {

@@ -10,6 +10,7 @@
  * Shard data stays in native code: one call reads and verifies k records, computes the missing shards and writes them.
  * If fewer than k records are intact, the intact frames of the others are used.
  */
+import { WeakerCopy } from '../../namespace/content/replacement-rule.js';
 import { NO_DISK } from '../../../base/data/ids.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
@@ -52,7 +53,8 @@ export class Rebuilder {
 
   /**
    * Rebuilds or moves the given shards of a blob.
-   * @returns undefined if the blob was deleted or moved concurrently; the caller should read its location again
+   * @returns undefined if the blob was deleted or moved concurrently, or a new place has gone offline; the caller
+   * should read its location again
    * @throws OperatingError as `Storage.rebuild`
    */
   async rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<Rebuilt | undefined> {
@@ -60,13 +62,15 @@ export class Rebuilder {
     const rebuilt = await this.#write(location, shards, options);
     if (rebuilt === undefined) return undefined;
     const fresh = replacedShards(rebuilt.location, location);
-    let taken: boolean;
+    let taken = false;
     try {
       taken = await namespace.moved(location, rebuilt);
     } catch (error) {
-      // It is unknown whether a row names the new records. The next start finds out.
-      storage.leave();
-      throw error;
+      if (!(error instanceof WeakerCopy)) {
+        // It is unknown whether a row names the new records. The next start finds out.
+        storage.leave();
+        throw error;
+      }
     }
     if (!taken) {
       // No row names the new records.

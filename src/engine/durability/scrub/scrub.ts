@@ -38,6 +38,7 @@ import {
   SCRUB_DOUBTS_MAX,
   SCRUB_SETTLE_MS,
 } from '../limits.js';
+import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import { inconsistentText } from '../survey/parity.js';
 import {
   findInconsistencies,
@@ -53,6 +54,7 @@ import { SeenBlobs } from './seen-blobs.js';
 import { damagedRowsText, endangeredRows, measureDisks, stillNamed, surveyBlobs } from '../survey/survey.js';
 
 export interface ScrubOptions extends ParityScrubOptions {
+  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'unreadable'>;
   readonly disks: Pick<DiskSet, 'members' | 'disk' | 'countError'>;
   readonly deadDisks?: Pick<DeadShards, 'emptied'> | undefined;
   /** Whether a heal is running or about to start. */
@@ -174,6 +176,7 @@ export class Scrub implements JobKind {
     if (left > 0) {
       reasons.unshift(`${plural(left, 'damaged record')} could not be repaired yet (run "ostraka heal" to see why)`);
     }
+    if (await this.#hasUnreadableData()) reasons.unshift('some files cannot be read (run "ostraka lost list")');
     if (result.inconsistentBlobs > 0) reasons.unshift(inconsistentText(result.inconsistentBlobs));
     if (counts.uncomparedBlobs > 0) {
       reasons.push(`the parity of ${plural(counts.uncomparedBlobs, 'blob')} could not be compared with the data`);
@@ -181,6 +184,15 @@ export class Scrub implements JobKind {
     if (damagedRows > 0) reasons.push(damagedRowsText(damagedRows));
     if (reasons.length > 0) throw new JobUnfinished(reasons.join('; '), result);
     return result;
+  }
+
+  /** Inconsistent blobs are reported separately. */
+  async #hasUnreadableData(): Promise<boolean> {
+    const { unreadable } = this.#options.namespace;
+    for await (const doubtful of unreadable.doubtfulBlobs()) {
+      if (doubtful.location.inconsistent !== true && (await unreadable.judgeBlob(doubtful)) !== undefined) return true;
+    }
+    return false;
   }
 
   async #awaitHeal(context: JobContext): Promise<void> {

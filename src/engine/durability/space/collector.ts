@@ -30,7 +30,11 @@ import { freeKey, parseFreeKey, parseGarbageKey, tableRange, TABLES } from '../.
 import { decodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import { blobEpoch, decodeLocation } from '../../../data/storage/format/location-codec.js';
+import { blobEpoch, decodeLocation, MISSING } from '../../../data/storage/format/location-codec.js';
+import { recordsOf } from '../../../data/storage/format/record.js';
+import type { Location } from '../../../base/data/location.js';
+import { rowLocation } from '../survey/survey.js';
+import { isSuperseded } from './old-copies.js';
 import {
   COLLECT_FOUND_MAX,
   COLLECT_FREES_MAX,
@@ -262,7 +266,7 @@ export class Collector {
   async #free(rows: readonly Row[]): Promise<void> {
     const { namespace, storage } = this.#options;
     const { metadataStore, pins } = namespace;
-    const done: Buffer[] = [];
+    const done: { readonly key: Buffer; readonly bytes: number }[] = [];
     let tooMany: OperatingError | undefined;
     const free = async ({ key, value }: Row): Promise<void> => {
       if (tooMany !== undefined) return;
@@ -277,11 +281,9 @@ export class Collector {
         if (current !== location) {
           for (const place of [...storage.passed(location), current]) await storage.free(place);
         }
-        await storage.free(location);
-        done.push(key);
+        await storage.free(serial === 0 ? location : await this.#withoutNeeded(location));
+        done.push({ key, bytes: location.bytes });
         this.#waiting.delete(key.toString('hex'));
-        this.#freedBlobs++;
-        this.#freedBytes += location.bytes;
       } catch (thrown) {
         const error = asOperatingError(thrown);
         if (!this.#refused(key, `blob ${blob}`, error)) tooMany = error;
@@ -290,11 +292,32 @@ export class Collector {
     // Each free waits behind the disks' pending writes. Concurrent frees share that wait.
     await Promise.all(rows.map((row) => this.#frees.run(() => free(row))));
     for (let at = 0; at < done.length; at += CHANGE_STEP_ROWS) {
+      const step = done.slice(at, at + CHANGE_STEP_ROWS);
       await metadataStore.change(async (change) => {
-        for (const key of done.slice(at, at + CHANGE_STEP_ROWS)) change.delete(key);
+        for (const { key } of step) change.delete(key);
       });
+      // A row that stays is freed again, which a waiting write must not take for progress.
+      this.#freedBlobs += step.length;
+      for (const { bytes } of step) this.#freedBytes += bytes;
     }
     if (tooMany !== undefined) throw tooMany;
+  }
+
+  /**
+   * Postpones those places that a move has left and whose new copies are not sound any more (I21). Returns the rest.
+   */
+  async #withoutNeeded(left: Location): Promise<Location> {
+    const { namespace, storage } = this.#options;
+    const { index } = namespace.metadataStore;
+    const location = await rowLocation(index, left.blob);
+    if (location === undefined) return left;
+    const shards = [...left.shards];
+    for (const record of recordsOf(left)) {
+      if (await isSuperseded({ index, storage }, location, record.shard)) continue;
+      storage.postpone(record);
+      shards[record.shard] = MISSING;
+    }
+    return { ...left, shards };
   }
 
   #waits(key: Buffer): boolean {

@@ -34,8 +34,8 @@ import { plural } from '../../../base/plural.js';
 import {
   COMPACT_BYTES_MAX,
   COMPACT_INTERVAL_MS,
+  COMPACT_SHARE,
   COMPACT_SURVEYS_MAX,
-  HEAL_SHARE,
   SMALL_SEGMENTS_MAX,
 } from '../limits.js';
 import type { Disks } from '../survey/survey.js';
@@ -88,7 +88,7 @@ export class Compactor {
   constructor(options: CompactorOptions) {
     this.#options = options;
     this.#rebuilder = new Rebuilder(options);
-    this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
+    this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: COMPACT_SHARE });
   }
 
   start(tasks: Supervisor): void {

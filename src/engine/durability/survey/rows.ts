@@ -19,6 +19,7 @@ import { decodeExtent, type Extent } from '../../../metadata/index/schema/extent
 import { decodeInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { decodeSavedRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import {
+  extentKey,
   inodeKey,
   parseBlobKey,
   parseExtentKey,
@@ -119,8 +120,8 @@ export const inodes = (reading: Reading, range = all(TABLES.inode)): AsyncGenera
     return { ino, row: attempt(() => decodeInode(ino, value)) };
   });
 
-export const extents = (reading: Reading): AsyncGenerator<ContentExtent> =>
-  decoded(reading, all(TABLES.extent), ({ key, value }) => {
+export const extents = (reading: Reading, firstIno = 0): AsyncGenerator<ContentExtent> =>
+  decoded(reading, { ...all(TABLES.extent), start: extentKey(firstIno, 0, 0) }, ({ key, value }) => {
     const { ino, generation, offset } = parseExtentKey(key);
     return { ino, generation, extent: decodeExtent(offset, value) };
   });

@@ -26,10 +26,10 @@ import {
   decodeLoan,
 } from '../../../metadata/index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import type { Storage } from '../../../data/storage/api/storage.js';
 import { isCompressed } from '../../../data/storage/codec/layout.js';
 import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../../../data/storage/format/location-codec.js';
 import { recordBytesOf } from '../../../data/storage/format/record.js';
+import type { UnreadableData } from '../../namespace/read/unreadable-data.js';
 import { SURVEY_ROWS } from '../limits.js';
 import type { CodeTally } from './code-tally.js';
 
@@ -203,7 +203,7 @@ export interface BlobCount {
   readonly endangeredBlobs: number;
   /** Blobs that are healthy except for shards on offline disks. */
   readonly outBlobs: number;
-  /** Blobs that cannot be read now, because a frame is good in fewer than k shards. They are also counted above. */
+  /** Blobs in which data that is in use cannot be read now. They are also counted above. */
   readonly unreadableBlobs: number;
   /** Blob rows and endangered rows that cannot be decoded. */
   readonly damagedRows: number;
@@ -218,7 +218,7 @@ export interface BlobCount {
 export async function countBlobs(
   index: IndexStore,
   clock: Yielding,
-  { disks, storage }: { readonly disks: Disks; readonly storage: Pick<Storage, 'isReadable'> },
+  { disks, unreadable }: { readonly disks: Disks; readonly unreadable: Pick<UnreadableData, 'judgeBlob'> },
   gone: (location: Location) => Awaitable<readonly number[]>,
   step: (blobs: number) => Promise<void>,
 ): Promise<{ count: BlobCount; recordedBlobs: number }> {
@@ -229,6 +229,7 @@ export async function countBlobs(
     count.damagedRows += damagedRows;
     const view = new DiskView(disks);
     const unrecorded = new Map<BlobId, number[]>();
+    const doubtful: Location[] = [];
     for (const { location, bad } of blobs) {
       count.blobs++;
       const lost = gone(location);
@@ -240,10 +241,12 @@ export async function countBlobs(
       if (missing.some((shard) => !bad.includes(shard))) unrecorded.set(location.blob, missing);
       if (missing.length > 0 || bad.length > 0) count.endangeredBlobs++;
       else if (view.offline(location).length > 0) count.outBlobs++;
-      const hasTooFew = view.good(location, [...bad, ...missing]) < location.k;
-      if (hasTooFew && !(await storage.isReadable(location))) count.unreadableBlobs++;
+      if (view.good(location, [...bad, ...missing]) < location.k) doubtful.push(location);
     }
     if (unrecorded.size > 0) await recordEndangered(index, unrecorded);
+    for (const location of doubtful) {
+      if ((await unreadable.judgeBlob({ location })) !== undefined) count.unreadableBlobs++;
+    }
     recordedBlobs += unrecorded.size;
     await step(count.blobs);
   }

@@ -13,6 +13,8 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
 import type { ReceiverDependencies } from './receipts.js';
 import { SavedTree } from './saved-tree.js';
 import { TreeDiff } from './tree-diff.js';
+import { ancestors } from '../snapshots/ancestors.js';
+import { SavedState } from '../snapshots/saved-state.js';
 import { keptStates, pathText } from './tree-states.js';
 
 /** How a directory gets into the base state of a transfer. */
@@ -92,7 +94,9 @@ export async function admit(
   const shown = pathText(options.path);
   const mirror = top && metadataStore.mirrors.get(top.ino);
   const states = top === undefined ? [] : await keptStates(metadataStore, options.pool, top.ino);
-  const base = states.findLast(({ state }) => state.id === transfer.base?.id)?.snapshot;
+  const named = states.findLast(({ state }) => state.id === transfer.base?.id)?.snapshot;
+  const isUsable = named !== undefined && top !== undefined && !(await excludesBelow(metadataStore, named, top.ino));
+  const base = isUsable ? named : undefined;
   if (mirror?.holds !== undefined) return admitToMirror(options, mirror, mirror.holds, states, base);
   if (transfer.base === undefined) {
     const isEmpty =
@@ -111,6 +115,16 @@ export async function admit(
   }
   if (!adopt && !force) refuse('EROFS', `${shown} is an ordinary directory, which this receiver may not make a mirror`);
   return { base, discards: force };
+}
+
+/** A snapshot that lacks files of a directory cannot show that it is unchanged, nor undo a transfer into it. */
+async function excludesBelow({ index }: MetadataStore, { id, excluded = [] }: Snapshot, top: Ino): Promise<boolean> {
+  const state = new SavedState(index, { id }, { yield: () => Promise.resolve() });
+  for (const directory of excluded) {
+    const above = await ancestors(state, directory);
+    if (above.includes(top)) return true;
+  }
+  return false;
 }
 
 function admitToMirror(
@@ -144,6 +158,13 @@ function admitToMirror(
   const followsPresent =
     holds.state.name === PRESENT_FILES && holds.source === transfer.source && holds.path === transfer.path;
   if (followsPresent && base !== undefined && isLater) return { base, discards: true };
+  if (transfer.base !== undefined && describe(transfer.base) === describe(holds.state)) {
+    refuse(
+      'ESTALE',
+      `the stream continues from ${describe(holds.state)}, but not from the files that ${shown} has of it`,
+      'A path was purged from the snapshot, or other files are left out. Send the whole tree.',
+    );
+  }
   const what = transfer.base === undefined ? `holds ${describe(target)}` : `continues from ${describe(transfer.base)}`;
   return refuse(
     'ESTALE',

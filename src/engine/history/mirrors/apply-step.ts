@@ -22,7 +22,7 @@ import { slices } from '../../namespace/content/saved-ranges.js';
 import { allocateInode, withExtents, withXattr } from '../../namespace/inodes/inode-writer.js';
 import { XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../../namespace/limits.js';
 import { deleteVersion, olderVersion } from '../../objects/history.js';
-import { type Extents, SavedState } from '../snapshots/saved-state.js';
+import { type Extents, PRESENT, SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { checkXattr } from '../../namespace/tree/xattrs.js';
 import type { IdSet } from '../../../base/data/id-set.js';
@@ -292,7 +292,7 @@ export class ApplyStep {
   /** The extents of a lost range are shared like any others. */
   async #shared({ node, from, offset, bytes, inBase }: ShareChange, start: number): Promise<Extents> {
     const { plan, change } = this;
-    const state = inBase === undefined ? new SavedState(change, Infinity, this.dependencies.clock) : plan.base;
+    const state = inBase === undefined ? new SavedState(change, PRESENT, this.dependencies.clock) : plan.base;
     const row =
       inBase === undefined
         ? await change.inode(node === SPOOL_NODE ? plan.data : ((await this.#bound(node, 'now')) ?? 0))
@@ -330,7 +330,7 @@ export class ApplyStep {
     if (from >= this.#spooled.end) {
       const spool = await spoolRow(this.change, plan.data);
       if (from >= spool.size) refuse('EIO', 'the received data ends early');
-      this.#spooled = await new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock).extents(
+      this.#spooled = await new SavedState(dependencies.metadataStore.index, PRESENT, dependencies.clock).extents(
         spool,
         {
           start: from,

@@ -19,7 +19,7 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
 
 export interface ReadDependencies {
   readonly metadataStore: MetadataStore;
-  readonly storage: Pick<Storage, 'read' | 'isReadable'>;
+  readonly storage: Pick<Storage, 'read'>;
   readonly pins: Pins;
   /** Bounds the reads of all transfers. */
   readonly readSlots: Semaphore;

@@ -14,9 +14,10 @@ import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type * as api from '../../namespace/api/mirrors.js';
 import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../limits.js';
-import { SavedState } from '../snapshots/saved-state.js';
+import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { discardReceipt } from './discarding.js';
+import type { UnreadableData } from '../../namespace/read/unreadable-data.js';
 import { knownMissingIn } from './missing-ranges.js';
 import { holdLifecycles } from './held-lifecycles.js';
 import { Publication } from './publication.js';
@@ -28,6 +29,7 @@ import { keptStates, pathText, rowAt } from './tree-states.js';
 
 export type PoolMirrorsOptions = Omit<ReceiverDependencies, 'readSlots' | 'checkRunning' | 'isInUse'> & {
   readonly tasks: Supervisor;
+  readonly unreadable: UnreadableData;
   readonly stopped: () => boolean;
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;
@@ -69,7 +71,9 @@ export class PoolMirrors implements api.MirrorStore {
     options.snapshots.afterMirrorChange = () => this.#publishing.enqueue(() => this.#finishOthers());
   }
 
-  outgoing(options: api.SendOptions): Promise<api.PoolOutgoing> {
+  async outgoing(options: api.SendOptions): Promise<api.PoolOutgoing> {
+    const { snapshot, since = snapshot } = options;
+    await this.#dependencies.snapshots.afterPurge([snapshot.id, since.id]);
     return Sender.open(this.#dependencies, options);
   }
 
@@ -189,7 +193,7 @@ export class PoolMirrors implements api.MirrorStore {
 
   async #described(row: MirrorRow): Promise<api.Mirror> {
     const { metadataStore, clock } = this.#dependencies;
-    const paths = new StatePaths(new SavedState(metadataStore.index, Infinity, clock), clock);
+    const paths = new StatePaths(new SavedState(metadataStore.index, PRESENT, clock), clock);
     const name = row.directory === ROOT_INO ? undefined : await paths.directory(row.directory);
     return {
       ...row,

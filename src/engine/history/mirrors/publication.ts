@@ -94,8 +94,8 @@ export class Publication {
     );
   }
 
-  #state({ id, full }: Snapshot): SavedState {
-    return new SavedState(this.dependencies.metadataStore.index, id, this.dependencies.clock, full);
+  #state(snapshot: Snapshot): SavedState {
+    return new SavedState(this.dependencies.metadataStore.index, snapshot, this.dependencies.clock, snapshot.full);
   }
 
   #note = (text: string): void => {

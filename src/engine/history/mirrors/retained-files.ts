@@ -17,7 +17,7 @@ import { olderVersion } from '../../objects/history.js';
 import { findObject } from '../../objects/key-lookup.js';
 import { CONTINUED, ESCAPED_KEYS_DIRECTORY, unescapeKey } from '../../objects/keys.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
-import { SavedState } from '../snapshots/saved-state.js';
+import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import type { SavedFile } from './content-pieces.js';
 import { readExtents } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
@@ -37,7 +37,7 @@ export async function checkRetainedFiles(
   const { metadataStore, clock, checkRunning } = dependencies;
   if (!metadataStore.hasLocks) return;
   const old = await SavedTree.open(metadataStore.index, clock, before, directory);
-  const live = new SavedState(metadataStore.index, Infinity, clock, true);
+  const live = new SavedState(metadataStore.index, PRESENT, clock, true);
   const replaced = new IdSet();
   for await (const key of changedKeys(metadataStore.index, clock, before.id, Infinity, TABLES.inode)) {
     checkRunning();

@@ -83,11 +83,11 @@ export class SavedTree {
   private constructor(
     source: Source,
     private readonly clock: Pick<Clock, 'yield'>,
-    snapshot: Pick<Snapshot, 'id' | 'full'>,
+    snapshot: Pick<Snapshot, 'id' | 'full' | 'excluded'>,
     readonly top: Ino,
     filter: FilterOptions | undefined,
   ) {
-    this.state = new SavedState(source, snapshot.id, clock, snapshot.full);
+    this.state = new SavedState(source, snapshot, clock, snapshot.full);
     this.#paths = new StatePaths(this.state, clock);
     this.filter = filter && new LinkFilter(this.#paths, top, filter);
   }
@@ -96,7 +96,7 @@ export class SavedTree {
   static async open(
     source: Source,
     clock: Pick<Clock, 'yield'>,
-    snapshot: Pick<Snapshot, 'id' | 'full'>,
+    snapshot: Pick<Snapshot, 'id' | 'full' | 'excluded'>,
     top: Ino,
     { included, filter }: { readonly included?: Included; readonly filter?: FilterOptions | undefined } = {},
   ): Promise<SavedTree> {
@@ -134,7 +134,7 @@ export class SavedTree {
   }
 
   get #isWhole(): boolean {
-    return this.limited.size === 0 && this.filter === undefined;
+    return this.limited.size === 0 && this.filter === undefined && !this.state.hasExclusions;
   }
 
   /** Lets other work run now and then. */

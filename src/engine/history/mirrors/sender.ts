@@ -23,7 +23,7 @@ import { type Change, type Position, Resumption } from '../../namespace/api/tree
 import type { Span } from '../../namespace/content/saved-ranges.js';
 import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
 import { SavedState } from '../snapshots/saved-state.js';
-import { checkLive } from '../snapshots/snapshot-tree.js';
+import { checkLive, watchSnapshot } from '../snapshots/snapshot-watch.js';
 import { ancestry } from './admission.js';
 import { piecesFrom, type SavedFile } from './content-pieces.js';
 import { isUnreadable, readExtents, type ReadDependencies } from './extent-reads.js';
@@ -54,14 +54,17 @@ export class Sender implements PoolOutgoing {
     private readonly top: number,
     private readonly only: Link | undefined,
     private readonly changeCount: number,
+    private readonly snapshotChecks: readonly (() => void)[],
   ) {}
 
   static async open(dependencies: SenderDependencies, options: SendOptions): Promise<Sender> {
     const { metadataStore, clock } = dependencies;
     const { pool, snapshot, since, path, included, exclusions, baseExclusions } = options;
     const { changeCount } = metadataStore;
+    const stored = [snapshot, since ?? snapshot].filter((each) => !isPresent(each));
+    const checks = stored.map((each) => watchSnapshot(metadataStore, each));
     const shown = pathText(path);
-    const state = new SavedState(metadataStore.index, snapshot.id, clock);
+    const state = new SavedState(metadataStore.index, snapshot, clock);
     const row = await rowAt(state, path);
     const parent = await rowAt(state, path.slice(0, -1));
     if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
@@ -85,7 +88,8 @@ export class Sender implements PoolOutgoing {
     const base = since && includedState(await stateOf(metadataStore, pool, since, row.ino), included, baseExclusions);
     const target = includedState(await stateOf(metadataStore, pool, snapshot, row.ino), included, exclusions);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
-    return new Sender(dependencies, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
+    const top = only === undefined ? row.ino : parent.ino;
+    return new Sender(dependencies, options, transfer, top, only, changeCount, checks);
   }
 
   #tree(snapshot: SendOptions['snapshot'], hasSignature = this.#hasSignature): Promise<SavedTree> {
@@ -212,12 +216,10 @@ export class Sender implements PoolOutgoing {
     return bytes;
   }
 
-  /** What was read of a snapshot is valid if the snapshot still exists afterwards. */
+  /** What was read of a snapshot is valid if the snapshot is still the same afterwards. */
   #check(): void {
-    const { snapshot, since = snapshot } = this.options;
-    for (const each of [snapshot, since]) {
-      if (!isPresent(each)) checkLive(this.dependencies.metadataStore, each);
-    }
+    const { snapshot } = this.options;
+    for (const check of this.snapshotChecks) check();
     if (isPresent(snapshot) && this.dependencies.metadataStore.changeCount !== this.changeCount) {
       refuse(
         'EAGAIN',
@@ -272,7 +274,7 @@ export class Sender implements PoolOutgoing {
     const { dependencies, options } = this;
     const state = new SavedState(
       dependencies.metadataStore.index,
-      options.snapshot.id,
+      options.snapshot,
       dependencies.clock,
       options.snapshot.full,
     );
@@ -307,13 +309,33 @@ function refuseUnknownTag(): never {
   refuse('ESTALE', `a file ${CACHE_TAG} of the base is unreadable`, 'Send the whole tree.');
 }
 
+/**
+ * Returns true if both trees have a directory that only one of them shows as empty. The table of changes does not list
+ * its files.
+ */
+async function excludesDifferently(
+  { metadataStore, clock }: Pick<SenderDependencies, 'metadataStore' | 'clock'>,
+  snapshots: readonly SendOptions['snapshot'][],
+  top: number,
+): Promise<boolean> {
+  const ofEither = snapshots.flatMap(({ excluded }) => excluded ?? []);
+  const ofOne = ofEither.filter((ino) => !snapshots.every(({ excluded }) => excluded?.includes(ino)));
+  if (ofOne.length === 0) return false;
+  const trees = await Promise.all(snapshots.map((each) => SavedTree.open(metadataStore.index, clock, each, top)));
+  for (const ino of ofOne) {
+    const answers = await Promise.all(trees.map((tree) => tree.contains(ino)));
+    if (!answers.includes(false)) return true;
+  }
+  return false;
+}
+
 async function checkBase(
   { metadataStore, clock }: SenderDependencies,
   { snapshot, path, included, baseExclusions, missing = NO_FILES }: SendOptions,
   since: SendOptions['snapshot'],
   top: number,
 ): Promise<void> {
-  const row = await new SavedState(metadataStore.index, since.id, clock).inode(top);
+  const row = await new SavedState(metadataStore.index, since, clock).inode(top);
   checkLive(metadataStore, since);
   if (row === undefined) {
     refuse(
@@ -329,6 +351,10 @@ async function checkBase(
     if (!isDeepStrictEqual(before.limited, after.limited)) {
       refuse('ESTALE', `a directory above an included path was replaced since "${since.name}"`, 'Send the whole tree.');
     }
+  }
+  if (await excludesDifferently({ metadataStore, clock }, [since, snapshot], top)) {
+    const message = `"${since.name}" and "${snapshot.name}" do not exclude the same directories from this tree`;
+    refuse('ESTALE', message, 'Send the whole tree.');
   }
   if (baseExclusions?.caches === true && missing.files.some((file) => file.path.at(-1) === CACHE_TAG)) {
     refuseUnknownTag();

@@ -30,7 +30,7 @@ import {
 } from '../../namespace/api/tree-changes.js';
 import { putExtent } from '../../namespace/content/content.js';
 import { DEDUP_CHUNKS_PER_BLOB, DIRECT_WRITE_OFFSET_MIN } from '../../namespace/limits.js';
-import { SavedState } from '../snapshots/saved-state.js';
+import { PRESENT, SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { SPOOL_SESSION } from '../../namespace/transactions/mirror-set.js';
 import { ChunkTable, HASH_BYTES, hashOf } from './chunk-table.js';
@@ -309,7 +309,7 @@ export class SpoolWriter {
       ...split(receipt.data, data, storage.blobBytesMax),
     ];
     const store = async ({ bytes }: { bytes: Buffer }): Promise<StoredBlob | undefined> =>
-      bytes.length < storage.smallBytesMax
+      bytes.length < writer.inlineBytesMax
         ? undefined
         : writer.store(bytes, classOf(file), bytes.buffer === data.buffer && file.size >= DIRECT_WRITE_OFFSET_MIN);
     const results = await allSettled(pieces.map(store));
@@ -418,6 +418,6 @@ async function readEncoded(dependencies: ReceiverDependencies, file: InodeRow, o
 }
 
 function readSpool(dependencies: ReceiverDependencies, file: InodeRow, start: number, bytes: number): Promise<Buffer> {
-  const live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
+  const live = new SavedState(dependencies.metadataStore.index, PRESENT, dependencies.clock);
   return readExtents(dependencies, live, file, { start, end: Math.min(file.size, start + bytes) });
 }

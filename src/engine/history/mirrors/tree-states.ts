@@ -22,6 +22,7 @@ import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { TreeReader } from '../../objects/key-lookup.js';
 import { toText } from '../../objects/keys.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
+import type { SnapshotSet } from '../../namespace/transactions/snapshot-set.js';
 
 export const pathText = (path: readonly string[]): string => `/${toText(path.join('/'))}`;
 
@@ -51,8 +52,24 @@ function idOf(origin: readonly (string | number)[]): Uuid {
   return hash;
 }
 
+/**
+ * A purge below a directory makes its tree another one, which no transfer may mistake for the earlier. One that has not
+ * completed may have left a part of any tree.
+ */
+function afterPurges(snapshots: SnapshotSet, { id }: Snapshot, ino: Ino, state: TreeState): TreeState {
+  const purges = snapshots
+    .purgesOf(id)
+    .filter(({ phase, directories }) => phase !== 'done' || directories.includes(ino));
+  return purges.length === 0 ? state : { ...state, id: idOf([state.id, ...purges.map((purge) => purge.id)]) };
+}
+
 /** A state that was received keeps the id that its sender gave it. */
-export async function stateOf({ index }: MetadataStore, pool: Uuid, snapshot: Snapshot, ino: Ino): Promise<TreeState> {
+export async function stateOf(
+  { index, snapshots }: MetadataStore,
+  pool: Uuid,
+  snapshot: Snapshot,
+  ino: Ino,
+): Promise<TreeState> {
   if (isPresent(snapshot)) {
     // The id lasts until the next commit, so that a transfer can be resumed, and is not repeated.
     const view = index.view();
@@ -65,7 +82,8 @@ export async function stateOf({ index }: MetadataStore, pool: Uuid, snapshot: Sn
   }
   const key = receivedKey(ino, snapshot.id);
   const value = await index.get(key);
-  return value === undefined ? ownState(pool, snapshot, ino) : decodeReceived({ key, value }).state;
+  const state = value === undefined ? ownState(pool, snapshot, ino) : decodeReceived({ key, value }).state;
+  return afterPurges(snapshots, snapshot, ino, state);
 }
 
 export async function keptStates(
@@ -81,7 +99,12 @@ export async function keptStates(
     .filter(({ id }) => id > directory)
     .map((snapshot) => ({
       snapshot,
-      state: received.get(snapshot.id) ?? ownState(pool, snapshot, directory),
+      state: afterPurges(
+        snapshots,
+        snapshot,
+        directory,
+        received.get(snapshot.id) ?? ownState(pool, snapshot, directory),
+      ),
       isReceived: received.has(snapshot.id),
     }));
 }

@@ -22,8 +22,8 @@ import type { Snapshot, SnapshotStore, SnapshotTree } from '../../namespace/api/
 import { summaryOf, type TreeReader } from '../../objects/key-lookup.js';
 import { readMetadata } from '../../objects/metadata.js';
 import { OpenObject, type OpenObjectOptions } from '../../objects/open-object.js';
-import { SavedState } from '../snapshots/saved-state.js';
-import { checkLive } from '../snapshots/snapshot-tree.js';
+import { PRESENT, SavedState } from '../snapshots/saved-state.js';
+import { checkLive } from '../snapshots/snapshot-watch.js';
 import { nameInKey } from '../snapshots/state-paths.js';
 import { checkName } from '../../namespace/tree/directories.js';
 
@@ -94,7 +94,7 @@ export class PathReader {
     private readonly snapshot: Snapshot | undefined,
     private readonly top: Ino = ROOT_INO,
   ) {
-    this.#state = new SavedState(options.metadataStore.index, snapshot?.id ?? Infinity, options.clock);
+    this.#state = new SavedState(options.metadataStore.index, snapshot ?? PRESENT, options.clock);
   }
 
   /** Returns what was read, provided that the snapshot still exists afterwards. */

@@ -19,12 +19,11 @@ import {
 import type { Ino } from '../../namespace/api/namespace.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
 import { hasRules, withRulesOf } from '../../namespace/api/outbox.js';
-import type { Path } from '../snapshots/restore-run.js';
+import { ancestors } from '../snapshots/ancestors.js';
+import { startsWith, type Path } from '../snapshots/restore-run.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import type { KeyHistories, Versioned } from './key-histories.js';
-import { ancestors, type RollbackRun } from './rollback-run.js';
-
-const startsWith = (path: Path, start: Path): boolean => start.every((name, depth) => path[depth] === name);
+import type { RollbackRun } from './rollback-run.js';
 
 async function pathOfDirectory(paths: StatePaths, ino: Ino): Promise<Path | undefined> {
   if (ino === ROOT_INO) return [];
@@ -80,13 +79,11 @@ export class BucketMatcher {
       await run.pause();
       const path = await pathOfDirectory(paths, live.directory);
       if (path === undefined || !(startsWith(path, top) || startsWith(top, path))) continue;
-      if (
-        (await ancestors(metadataStore, live.directory)).some((ino) =>
-          metadataStore.isSparedByRollback(ino, run.snapshot.id),
-        )
-      ) {
-        continue;
-      }
+      const above = await ancestors(metadataStore, live.directory);
+      const isSpared = (ino: Ino): boolean => metadataStore.isSparedByRollback(ino, run.snapshot);
+      if (above.some(isSpared) || run.kept.has(path) || (await run.isLeftOut(live.directory))) continue;
+      // The rollback of a directory inside such a bucket leaves its settings anyway.
+      if (startsWith(path, top) && above.some((ino) => run.kept.hasBucket(ino))) continue;
       const named = this.#savedByName.get(live.name);
       const oldPath = named && (await pathOfDirectory(run.paths, named.directory));
       const movesBack = named?.directory === live.directory && startsWith(path, top) && startsWith(oldPath ?? [], top);

@@ -14,7 +14,7 @@ import { DIFF_SEARCHED_FILES_MAX, ROLLBACK_NAMES_MAX } from '../limits.js';
 import { changedKeys } from '../snapshots/changed-keys.js';
 import { hasChanged, type Seen } from '../snapshots/comparison.js';
 import { hintedName } from '../snapshots/moves.js';
-import { SavedState, type Source } from '../snapshots/saved-state.js';
+import { PRESENT, SavedState, type Source, type StateChoice } from '../snapshots/saved-state.js';
 import { nameInKey, StatePaths, type Name } from '../snapshots/state-paths.js';
 
 export const ALL = 'all';
@@ -78,16 +78,16 @@ async function differs(old: Seen, now: Seen): Promise<boolean> {
 export interface ChangeSource {
   readonly view: Source;
   readonly clock: Pick<Clock, 'yield'>;
-  /** The id of the snapshot. */
-  readonly since: number;
+  readonly snapshot: StateChoice;
   /** Is called for each change, and may throw to end the work. */
   readonly pause: () => Promise<void>;
 }
 
 /** Marks each name that leads to another inode than in the snapshot, or to one that has changed. */
-export async function markChanges({ view, clock, since, pause }: ChangeSource, marks: MarkedNames): Promise<void> {
-  const state = new SavedState(view, since, clock);
-  const live = new SavedState(view, Infinity, clock);
+export async function markChanges({ view, clock, snapshot, pause }: ChangeSource, marks: MarkedNames): Promise<void> {
+  const since = snapshot.id;
+  const state = new SavedState(view, snapshot, clock);
+  const live = new SavedState(view, PRESENT, clock);
   const paths = new StatePaths(state, clock);
   for await (const key of changedKeys(view, clock, since, Infinity, TABLES.dirent)) {
     const { parent, name } = nameInKey(key);
@@ -131,9 +131,10 @@ export async function markChanges({ view, clock, since, pause }: ChangeSource, m
 }
 
 /** Returns the keys whose older versions or delete markers have changed. */
-export async function changedHistories({ view, clock, since, pause }: ChangeSource): Promise<NameSets> {
+export async function changedHistories({ view, clock, snapshot, pause }: ChangeSource): Promise<NameSets> {
+  const since = snapshot.id;
   const keys = new NameSets();
-  const state = new SavedState(view, since, clock, true);
+  const state = new SavedState(view, snapshot, clock, true);
   for await (const written of changedKeys(view, clock, since, Infinity, TABLES.version)) {
     const reader = new KeyReader(written);
     keys.add(reader.number(), reader.text());

@@ -12,7 +12,8 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import { LINKS_MAX } from '../../namespace/limits.js';
 import { keyAt } from '../../objects/key-places.js';
 import { withBindingRetention } from '../../objects/versioning-rules.js';
-import type { Path } from '../snapshots/restore-run.js';
+import { ancestors } from '../snapshots/ancestors.js';
+import { LACKS_DATA, type Path } from '../snapshots/restore-run.js';
 import type { Name } from '../snapshots/state-paths.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -22,7 +23,7 @@ import { addEntry } from '../../namespace/tree/entries.js';
 import { moveToQuota } from '../../namespace/tree/quota-moves.js';
 import { withIdentity, type Publication } from './inode-matcher.js';
 import type { Key, KeyHistories, Versioned } from './key-histories.js';
-import { ancestors, type RollbackRun } from './rollback-run.js';
+import type { RollbackRun } from './rollback-run.js';
 
 /** An entry that is in the way, and that belongs elsewhere, waits under this name with its inode number. */
 const ASIDE_PREFIX = '.ostraka-rollback-';
@@ -129,7 +130,7 @@ export class EntryEditor {
     const { metadataStore } = this.run.dependencies;
     return above.some(
       (ino) =>
-        metadataStore.isSparedByRollback(ino, this.run.snapshot.id) ||
+        metadataStore.isSparedByRollback(ino, this.run.snapshot) ||
         metadataStore.buckets.get(ino)?.versioning !== undefined,
     );
   }
@@ -206,6 +207,8 @@ export class EntryEditor {
         now,
       );
     });
+    // The snapshot of the present keeps the file that was replaced.
+    if (await run.lacksData(source)) run.fail(place.path, LACKS_DATA);
     run.counts.restored++;
     return ino;
   }

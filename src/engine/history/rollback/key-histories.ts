@@ -108,6 +108,7 @@ export class KeyHistories {
   /** Deletes the versions that the snapshot lacks. */
   async unwind(bucket: Versioned, prefix: string): Promise<void> {
     for await (const at of this.#keys(bucket, this.run.live, bucket.live, prefix)) {
+      if (this.run.kept.has(pathOf(at))) continue;
       const reason = await this.run.attempt(() =>
         this.#unwind(at).catch((error: unknown) => {
           if (!(error instanceof LockError) || !keepsLocked(at)) throw error;
@@ -266,6 +267,7 @@ export class KeyHistories {
     const { live, saved, path } = bucket;
     if (saved === undefined) return;
     for await (const at of this.#keys(bucket, run.state, saved, prefix)) {
+      if (run.kept.has(pathOf(at))) continue;
       const range = versionRange(saved.directory, at.key, CHANGE_STEP_ROWS);
       const reason = await run.attempt(async () => {
         for await (const row of this.#rows(run.state, range)) {

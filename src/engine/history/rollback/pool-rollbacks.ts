@@ -9,22 +9,25 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { RollbackOptions, RollbackProgress, Rollbacks } from '../../namespace/api/rollback.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import type { PoolSnapshots } from '../snapshots/pool-snapshots.js';
+import { ancestors } from '../snapshots/ancestors.js';
 import type { Path } from '../snapshots/restore-run.js';
 import { SavedState } from '../snapshots/saved-state.js';
-import { checkLive } from '../snapshots/snapshot-tree.js';
+import { watchSnapshot } from '../snapshots/snapshot-watch.js';
 import { checkName } from '../../namespace/tree/directories.js';
 import { checkWritablePath, descend } from '../../namespace/tree/mirror-directories.js';
 import { BucketMatcher } from './bucket-matcher.js';
 import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
 import { EntryEditor, type Surroundings } from './entry-editor.js';
 import { InodeMatcher } from './inode-matcher.js';
+import type { KeptPathsDependencies } from './kept-paths.js';
 import { KeyHistories } from './key-histories.js';
-import { ancestors, RollbackRun, type RollbackDependencies } from './rollback-run.js';
+import { RollbackRun, type RollbackDependencies } from './rollback-run.js';
 import { NOT_ROLLED_BACK, OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
 
-type PoolRollbacksOptions = RollbackDependencies & {
-  readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'>;
-};
+type PoolRollbacksOptions = RollbackDependencies &
+  KeptPathsDependencies & {
+    readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles' | 'whileRestoring'>;
+  };
 
 export class PoolRollbacks implements Rollbacks {
   #isRunning = false;
@@ -34,7 +37,8 @@ export class PoolRollbacks implements Rollbacks {
   async check(snapshot: Snapshot, path: Path): Promise<void> {
     const { metadataStore, changes, clock } = this.parts;
     for (const name of path) checkName(name);
-    checkLive(metadataStore, snapshot);
+    const checkSnapshot = watchSnapshot(metadataStore, snapshot);
+    checkSnapshot();
     if (changes.isMountedExclusively === true) {
       refuse(
         'EBUSY',
@@ -51,14 +55,22 @@ export class PoolRollbacks implements Rollbacks {
     }
     await checkWritablePath(metadataStore, path);
     const { directory: deepest } = await descend(metadataStore, ROOT_INO, path);
-    if ((await ancestors(metadataStore, deepest)).some((ino) => metadataStore.isSparedByRollback(ino, snapshot.id))) {
+    const above = await ancestors(metadataStore, deepest);
+    if (above.some((ino) => metadataStore.isExcluded(ino, snapshot))) {
+      refuse(
+        'EINVAL',
+        'a directory that is excluded from snapshots is not rolled back',
+        'If the snapshot has its files, use "ostraka snapshot restore", which deletes nothing.',
+      );
+    }
+    if (above.some((ino) => metadataStore.isSparedByRollback(ino, snapshot))) {
       refuse(
         'EINVAL',
         'the bucket has gained keys from another partition since the snapshot',
         'Use "ostraka snapshot restore", which deletes nothing.',
       );
     }
-    const state = new SavedState(metadataStore.index, snapshot.id, clock);
+    const state = new SavedState(metadataStore.index, snapshot, clock);
     let old: Ino = ROOT_INO;
     let live: Ino | undefined = ROOT_INO;
     for (const name of path) {
@@ -81,7 +93,11 @@ export class PoolRollbacks implements Rollbacks {
     }
   }
 
-  async run(snapshot: Snapshot, path: Path, options: RollbackOptions): Promise<RollbackProgress> {
+  run(snapshot: Snapshot, path: Path, options: RollbackOptions): Promise<RollbackProgress> {
+    return this.parts.snapshots.whileRestoring(snapshot, () => this.#run(snapshot, path, options));
+  }
+
+  async #run(snapshot: Snapshot, path: Path, options: RollbackOptions): Promise<RollbackProgress> {
     if (this.#isRunning) refuse('EBUSY', 'another rollback is running');
     this.#isRunning = true;
     try {
@@ -93,7 +109,9 @@ export class PoolRollbacks implements Rollbacks {
         part: options.presentPart,
       });
       options.onPresent?.(present);
-      return await rollBack(new RollbackRun(this.parts, snapshot, present, options), path);
+      const run = new RollbackRun(this.parts, snapshot, present, options);
+      await run.kept.load(run, this.parts, path);
+      return await rollBack(run, path);
     } finally {
       this.#isRunning = false;
     }
@@ -111,6 +129,8 @@ async function rollBack(run: RollbackRun, path: Path): Promise<RollbackProgress>
   const marks = new MarkedNames(run.paths);
   await run.withChanges((changes) => markChanges(changes, marks));
   for (const directory of buckets.differing()) await marks.mark(directory, undefined);
+  // The report names each excluded directory, even if nothing in it has changed.
+  for (const directory of run.snapshot.excluded ?? []) await marks.mark(directory, undefined);
   run.counts.toExamine = marks.count;
   await new TreeMatcher(run, matchers, top, marks).match(outer);
   await buckets.finish();

@@ -1,37 +1,25 @@
 /** What the parts of one rollback share: the three states of the tree, the transactions, the counts and the reports. */
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
-import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { sameTime } from '../../namespace/api/file-clock.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import { MirrorError } from '../../namespace/api/mirror-error.js';
 import type { RollbackOptions, RollbackProgress } from '../../namespace/api/rollback.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
-import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { ROLLBACK_NAMES_MAX } from '../limits.js';
 import { findObject } from '../../objects/key-lookup.js';
-import { PATH_ERRORS, RestoreRun, type Path, type RestoreDependencies } from '../snapshots/restore-run.js';
+import { PATH_ERRORS, RestoreRun, startsWith, type Path, type RestoreDependencies } from '../snapshots/restore-run.js';
 import { RestoredSettings } from '../snapshots/restored-settings.js';
-import { SavedState } from '../snapshots/saved-state.js';
-import { checkLive } from '../snapshots/snapshot-tree.js';
+import { PRESENT, SavedState } from '../snapshots/saved-state.js';
+import { watchSnapshot } from '../snapshots/snapshot-watch.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { ChangeSource } from './changed-names.js';
+import { KeptPaths } from './kept-paths.js';
 
 export type RollbackDependencies = RestoreDependencies & { readonly clock: Pick<Clock, 'now'> };
-
-/** Returns a directory and those above it, as far as they exist. */
-export async function ancestors(tree: Pick<MetadataTransaction, 'inode'>, ino: Ino): Promise<Ino[]> {
-  const found: Ino[] = [];
-  let row = await tree.inode(ino);
-  while (row !== undefined && found.length < DIRECTORY_DEPTH_MAX) {
-    found.push(row.ino);
-    if (row.ino === ROOT_INO) break;
-    row = await tree.inode(row.parent);
-  }
-  return found;
-}
 
 export class RollbackRun extends RestoreRun {
   readonly counts: { restored: number; removed: number; moved: number; examined: number; toExamine: number };
@@ -39,7 +27,10 @@ export class RollbackRun extends RestoreRun {
   readonly paths: StatePaths;
   readonly livePaths: StatePaths;
   readonly settings = new RestoredSettings(this);
+  readonly kept = new KeptPaths();
   readonly #saved: SavedState;
+  readonly #checkPresent: () => void;
+  readonly #purged: readonly Path[];
   /** The tree and the versions can both fail at one path, which is reported once. */
   readonly #failed = new Set<string>();
 
@@ -57,8 +48,10 @@ export class RollbackRun extends RestoreRun {
       true,
     );
     this.counts = { restored: 0, removed: 0, moved: 0, examined: 0, toExamine: 0 };
-    this.live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
-    this.#saved = new SavedState(dependencies.metadataStore.index, present.id, dependencies.clock, true);
+    this.live = new SavedState(dependencies.metadataStore.index, PRESENT, dependencies.clock);
+    this.#saved = new SavedState(dependencies.metadataStore.index, present, dependencies.clock, true);
+    this.#purged = this.purgedPaths();
+    this.#checkPresent = watchSnapshot(dependencies.metadataStore, present);
     this.paths = new StatePaths(this.state, dependencies.clock);
     this.livePaths = new StatePaths(this.live, dependencies.clock);
   }
@@ -79,7 +72,21 @@ export class RollbackRun extends RestoreRun {
   /** Without the snapshot of the present, a change could not be undone. */
   override checkLive(): void {
     super.checkLive();
-    checkLive(this.dependencies.metadataStore, this.present);
+    this.#checkPresent();
+  }
+
+  /** Returns true if a path lies in one that was purged, so that the snapshot says nothing about it. */
+  isPurged(path: Path): boolean {
+    return this.#purged.some((purged) => startsWith(path, purged));
+  }
+
+  /**
+   * Returns true if a live inode is older than the snapshot, which lacks it only because it was excluded or purged. It
+   * may have moved since, and removing it would lose a file that both states had.
+   */
+  async isLeftOut(ino: Ino): Promise<boolean> {
+    const isPartial = this.#purged.length > 0 || this.state.hasExclusions;
+    return isPartial && ino < this.snapshot.id && (await this.state.linkedInode(ino)) === undefined;
   }
 
   /** The rollback maintains the versions itself. */
@@ -145,7 +152,7 @@ export class RollbackRun extends RestoreRun {
     const view = this.dependencies.metadataStore.index.view();
     try {
       this.checkLive();
-      return await use({ view, clock: this.dependencies.clock, since: this.snapshot.id, pause: () => this.pause() });
+      return await use({ view, clock: this.dependencies.clock, snapshot: this.snapshot, pause: () => this.pause() });
     } finally {
       view.close();
     }

@@ -19,6 +19,7 @@ import type { BucketMatcher } from './bucket-matcher.js';
 import { ALL, MarkedNames } from './changed-names.js';
 import { EntryEditor, keyOf, type Place, type Surroundings } from './entry-editor.js';
 import type { InodeMatcher } from './inode-matcher.js';
+import { BUCKET_IS_KEPT } from './kept-paths.js';
 import type { KeyHistories } from './key-histories.js';
 import type { RollbackRun } from './rollback-run.js';
 
@@ -37,6 +38,8 @@ export interface Pair {
 
 export const NOT_ROLLED_BACK =
   'the bucket is not rolled back, because its keys are or were in another partition; "ostraka snapshot restore" brings them back';
+
+const EXCLUDED = 'the directory is excluded from snapshots, so its files stay as they are';
 
 export const OUTSIDE_BUCKETS: Surroundings = { hadKeys: false, versions: 'none', bucket: undefined };
 
@@ -101,13 +104,17 @@ export class TreeMatcher {
     const failures = this.#failures;
     const trying = (action: () => Promise<void>): Promise<void> =>
       this.#trying(path, () => this.#later.mark(source.ino, undefined), action);
+    const keepsEntries = await this.#keepsEntries(pair);
+    // The snapshot's permissions were not meant for the files that stay.
+    if (keepsEntries && (await run.live.inode(ino))?.size !== 0) return;
     const before = within(run, matchers.buckets, pair, outer);
     await trying(() => this.#directoryAttributes(pair, outer));
     await trying(() => matchers.buckets.match(source, ino, path));
     const inner = within(run, matchers.buckets, pair, outer);
     // Files that get versioning, or lose it, change their ids and may get hard links.
     const isAll = isWhole || inner.versions !== before.versions;
-    const marked = isAll || (ino !== source.ino && this.#isFirstPass) ? ALL : (this.marks.of(source.ino) ?? []);
+    const changed = isAll || (ino !== source.ino && this.#isFirstPass) ? ALL : (this.marks.of(source.ino) ?? []);
+    const marked = keepsEntries ? [] : changed;
     const each = async (paths: StatePaths, of: Ino, action: (place: Place) => Promise<void>): Promise<void> => {
       const entries = marked === ALL ? paths.entries(of) : [...marked].map((name) => ({ name }));
       for await (const { name } of entries) {
@@ -144,6 +151,16 @@ export class TreeMatcher {
     });
   }
 
+  /** Returns true for an excluded directory that has moved back, or that another stands for. */
+  async #keepsEntries({ source, ino, path }: Pair): Promise<boolean> {
+    const { run } = this;
+    const isExcluded = run.snapshot.excluded?.includes(source.ino) === true;
+    if (!isExcluded && !run.dependencies.metadataStore.isExcluded(ino, run.snapshot)) return false;
+    if (this.#isFirstPass) await this.#later.mark(source.ino, undefined);
+    else run.omit(path, 'path', EXCLUDED);
+    return true;
+  }
+
   async #directoryAttributes({ source, ino, path }: Pair, outer: Surroundings): Promise<void> {
     const { run } = this;
     const { histories, inodes } = this.matchers;
@@ -162,17 +179,31 @@ export class TreeMatcher {
     return entry && metadataStore.inode(entry.ino);
   }
 
-  #isSpared(row: InodeRow | undefined): boolean {
-    return row !== undefined && this.run.dependencies.metadataStore.isSparedByRollback(row.ino, this.run.snapshot.id);
+  /** Returns true if the rollback must leave an entry alone. The second pass reaches it once, and reports it. */
+  async #spares({ path }: Place, row: InodeRow | undefined, source?: InodeRow): Promise<boolean> {
+    const { run } = this;
+    const reason = row && (await this.#whyOmitted(path, row));
+    const isSpared = row !== undefined && run.dependencies.metadataStore.isSparedByRollback(row.ino, run.snapshot);
+    const isAway = source !== undefined && this.matchers.buckets.away.has(source.ino);
+    if (reason === undefined && !isSpared && !isAway) return false;
+    if (this.#isFirstPass) return true;
+    // What the snapshot has at this path does not come back.
+    const isInTheWay = source !== undefined && row !== undefined && isDirectory(source.mode) !== isDirectory(row.mode);
+    if (reason === undefined || reason === BUCKET_IS_KEPT || isInTheWay) run.fail(path, reason ?? NOT_ROLLED_BACK);
+    else run.omit(path, 'path', reason);
+    return true;
   }
 
-  /** The directory is reported in the second pass, which reaches it once. */
-  #spare({ path }: Place, row: InodeRow | undefined): false {
-    const isMirror = row !== undefined && this.run.dependencies.metadataStore.mirrors.get(row.ino) !== undefined;
-    if (this.#isFirstPass) return false;
-    if (isMirror) this.run.omit(path, 'path', 'the directory is a mirror, which only its sender changes');
-    else this.run.fail(path, NOT_ROLLED_BACK);
-    return false;
+  async #whyOmitted(path: Path, { ino }: InodeRow): Promise<string | undefined> {
+    const { run } = this;
+    const { metadataStore } = run.dependencies;
+    if (metadataStore.mirrors.get(ino) !== undefined) return 'the directory is a mirror, which only its sender changes';
+    if (metadataStore.isExcluded(ino, run.snapshot)) return EXCLUDED;
+    if (run.isPurged(path)) return 'the path was purged from the snapshot, so it stays as it is';
+    if (run.kept.has(path)) return 'the path is excluded or was purged from the snapshot, so it stays as it is';
+    if (run.kept.hasBucket(ino)) return BUCKET_IS_KEPT;
+    const isLeftOut = await run.isLeftOut(ino);
+    return isLeftOut ? 'it comes from a path that was excluded or purged from the snapshot, so it stays' : undefined;
   }
 
   /** Removes an entry with all below it. Returns false if something stays. */
@@ -180,9 +211,9 @@ export class TreeMatcher {
     const { run } = this;
     const row = await this.#row(place);
     if (row === undefined) return true;
-    if (this.#isSpared(row)) {
+    if (await this.#spares(place, row)) {
       this.#failures++;
-      return this.#spare(place, row);
+      return false;
     }
     if (await this.#editor.isSpared(row, place)) return false;
     if (isDirectory(row.mode)) {
@@ -220,8 +251,7 @@ export class TreeMatcher {
 
   async #entry(source: InodeRow, place: Place, isWhole: boolean): Promise<void> {
     const row = await this.#row(place);
-    if (this.#isSpared(row) || this.matchers.buckets.away.has(source.ino)) {
-      this.#spare(place, row);
+    if (await this.#spares(place, row, source)) {
       if (this.#isFirstPass) await this.#later.mark(place.oldParent.ino, place.name);
     } else if (!isDirectory(source.mode)) {
       await this.#file(source, place, row);

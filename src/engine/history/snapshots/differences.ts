@@ -15,7 +15,7 @@ import { changedKeys } from './changed-keys.js';
 import { hasChanged } from './comparison.js';
 import { lostPath, MoveOrder, type Lines } from './move-order.js';
 import { hintedName, Moves } from './moves.js';
-import { SavedState, type Source } from './saved-state.js';
+import { SavedState, type Source, type StateChoice } from './saved-state.js';
 import { nameInKey, StatePaths, type Entry, type Name } from './state-paths.js';
 
 /** The changes that are examined between two yields. Each takes about ten reads. */
@@ -28,15 +28,21 @@ interface Changed {
   readonly now: Entry | undefined;
 }
 
-/** @param to the later snapshot, or Infinity for the live tree; `view` must not change meanwhile */
+/**
+ * A directory that either state excludes counts as empty in both.
+ * @param to the later snapshot, or the live tree; `view` must not change meanwhile
+ */
 export function differences(
   view: Source,
   clock: Pick<Clock, 'yield'>,
-  from: number,
-  to: number,
+  from: StateChoice,
+  to: StateChoice,
   movesMax?: number,
 ): Lines {
-  const side = (id: number): StatePaths => new StatePaths(new SavedState(view, id, clock), clock);
+  const ofEither = [from, to].flatMap((state) => state.excluded ?? []);
+  const excluded = ofEither.length > 0 ? ofEither : undefined;
+  const side = ({ id }: StateChoice): StatePaths =>
+    new StatePaths(new SavedState(view, { id, excluded }, clock), clock);
   return new Differences(view, clock, new Moves(side(from), side(to), movesMax)).all();
 }
 

@@ -1,6 +1,6 @@
 /**
- * Computes what deleting one snapshot would free: the data that no older snapshot needs. A blob in which extents
- * overlap, or which older versions use, counts only if nothing else refers to it.
+ * Computes what the release of saved extents would free: the data that no older snapshot needs, and that no other
+ * extent covers. The repacker reclaims that from blobs which stay in use (I18). When in doubt, it counts too little.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
@@ -12,55 +12,104 @@ import type { Extent } from '../../../metadata/index/schema/extent-row.js';
 import { changeKey, parseChangeKey, parseContentKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { extentRange, referencesKey, TABLES } from '../../../metadata/index/schema/tables.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
-import { savedContent, unsavedIn } from '../../namespace/content/saved-ranges.js';
-import { FREED_BLOBS_MAX } from '../limits.js';
+import { bytesOfSpans, savedContent, unsavedIn } from '../../namespace/content/saved-ranges.js';
+import { FREED_EXTENTS_MAX } from '../limits.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
+import { coveredBytes, type WeightedRange } from '../../namespace/transactions/blob-usage.js';
 import { usageOf } from '../../namespace/transactions/usage-change.js';
+import { backReferencesOf, rangeOf } from '../../namespace/usage/back-references.js';
+import type { Source } from './saved-state.js';
 
 /** The extents that are examined under the lock at a time. */
 const STEP_ROWS = 32;
 
+type Keepers = Parameters<typeof unsavedIn>[1];
+
+export class FreedSpace {
+  #bytes = 0;
+  /** The extents that would go, for the blobs in which extents may overlap. */
+  readonly #dropped = new Map<BlobId, WeightedRange[]>();
+  #droppedCount = 0;
+
+  constructor(
+    private readonly source: Source,
+    private readonly clock: Pick<Clock, 'yield'>,
+  ) {}
+
+  /**
+   * Counts one extent that is saved for the snapshot `id`.
+   * @param keepers the snapshots that stay
+   */
+  async add(keepers: Keepers, content: ContentId, extent: Extent, id: number): Promise<void> {
+    const unneededBytes = extent.bytes - (await this.#neededBytes(keepers, content, extent, id));
+    if (extent.kind === 'inline') {
+      this.#bytes += unneededBytes;
+      return;
+    }
+    const { blob, blobOffset, bytes } = extent;
+    const usage = await usageOf(this.source, blob);
+    if (usage?.state === 'plain') {
+      this.#bytes += Math.round((unneededBytes * usage.storedBytes) / usage.contentBytes);
+    } else if (unneededBytes === bytes && this.#droppedCount < FREED_EXTENTS_MAX) {
+      const ranges = this.#dropped.get(blob) ?? [];
+      ranges.push({ blobOffset, bytes, weight: 1 });
+      this.#dropped.set(blob, ranges);
+      this.#droppedCount++;
+    }
+  }
+
+  async #neededBytes(keepers: Keepers, content: ContentId, { offset, bytes }: Extent, id: number): Promise<number> {
+    const end = offset + bytes;
+    let sum = 0;
+    for (let start = offset; start < end;) {
+      const { spans, reached } = await unsavedIn(this.source, keepers, content, { start, end }, id);
+      sum += bytesOfSpans(spans);
+      start = reached;
+    }
+    return sum;
+  }
+
+  /** Follows the last call of `add`. */
+  async total(): Promise<number> {
+    let bytes = this.#bytes;
+    let steps = 0;
+    for (const [blob, ranges] of this.#dropped) {
+      bytes += await this.#freedIn(blob, ranges);
+      steps += ranges.length;
+      if (steps < CHANGE_STEP_ROWS) continue;
+      steps = 0;
+      await this.clock.yield();
+    }
+    return bytes;
+  }
+
+  async #freedIn(blob: BlobId, dropped: readonly WeightedRange[]): Promise<number> {
+    const { source } = this;
+    const usage = await usageOf(source, blob);
+    const references = referencesOf(await source.get(referencesKey(blob)));
+    if (usage === undefined) return 0;
+    const { storedBytes, contentBytes } = usage;
+    if (references === dropped.length) return Math.round((coveredBytes(dropped).once * storedBytes) / contentBytes);
+    // The parts of a compressed blob differ widely in their stored size.
+    if (storedBytes !== contentBytes) return 0;
+    const all = await backReferencesOf(source, blob, this.clock);
+    // A loan or a write-back keeps the whole blob.
+    if (all.length !== references) return 0;
+    const before = all.map(rangeOf);
+    const after = [...before, ...dropped.map((range) => ({ ...range, weight: -1 }) as const)];
+    return Math.max(0, coveredBytes(before).once - coveredBytes(after).once);
+  }
+}
+
+/** Returns what deleting one snapshot would free. */
 export async function freedBytesOf(
   metadataStore: MetadataStore,
   clock: Pick<Clock, 'yield'>,
   id: number,
 ): Promise<number> {
-  const { index, snapshots, locations } = metadataStore;
-  /** The references that would be left, for the blobs that were seen last. */
-  const left = new Map<BlobId, number>();
-  let freedBytes = 0;
+  const { index, snapshots } = metadataStore;
+  const freed = new FreedSpace(index, clock);
   let steps = 0;
-
-  const neededBytes = async (content: ContentId, { offset, bytes }: Extent): Promise<number> => {
-    let sum = 0;
-    for (let start = offset; start < offset + bytes;) {
-      const { spans, reached } = await unsavedIn(index, snapshots, content, { start, end: offset + bytes }, id);
-      for (const span of spans) sum += span.end - span.start;
-      start = reached;
-    }
-    return sum;
-  };
-  const count = async (content: ContentId, extent: Extent): Promise<void> => {
-    const needed = await neededBytes(content, extent);
-    if (extent.kind === 'inline') freedBytes += extent.bytes - needed;
-    if (extent.kind === 'inline') return;
-    const { blob } = extent;
-    const usage = await usageOf(index, blob);
-    // No other extent covers the range, so the repacker can reclaim it (I18).
-    if (usage?.state === 'plain') {
-      freedBytes += Math.round(((extent.bytes - needed) * usage.storedBytes) / usage.contentBytes);
-    }
-    if (usage?.state === 'plain' || needed > 0) return;
-    const references = (left.get(blob) ?? referencesOf(await index.get(referencesKey(blob)))) - 1;
-    left.delete(blob);
-    if (references === 0) {
-      freedBytes += (await locations.find(blob))?.bytes ?? 0;
-    } else {
-      left.set(blob, references);
-      if (left.size > FREED_BLOBS_MAX) left.delete(left.keys().next().value ?? blob);
-    }
-  };
-
   const listed = {
     start: changeKey(id, Buffer.of(TABLES.savedRange)),
     end: changeKey(id, Buffer.of(TABLES.savedRange + 1)),
@@ -71,12 +120,12 @@ export async function freedBytesOf(
       const { ino, generation } = savedContent(content.ino, id);
       for await (const rows of pages(index, extentRange(ino, generation, 0, undefined, STEP_ROWS), clock)) {
         await metadataStore.exclusively(async () => {
-          for (const row of rows) await count(content, extentOfRow(row));
+          for (const row of rows) await freed.add(snapshots, content, extentOfRow(row), id);
         });
       }
       steps++;
       if (steps % STEP_ROWS === 0) await clock.yield();
     }
   }
-  return freedBytes;
+  return freed.total();
 }

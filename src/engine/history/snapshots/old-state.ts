@@ -57,7 +57,7 @@ export class OldTree {
     readonly snapshot: Snapshot,
   ) {
     this.files = new SnapshotFiles(options, snapshot);
-    this.#state = new SavedState(options.metadataStore.index, snapshot.id, options.clock);
+    this.#state = new SavedState(options.metadataStore.index, snapshot, options.clock);
   }
 
   has(ino: Ino): Awaitable<boolean> {

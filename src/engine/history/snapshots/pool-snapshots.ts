@@ -9,9 +9,10 @@ import { CHANGE_STEP_ROWS, NAME_BYTES_MAX } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Task } from '../../../base/tasks/task.js';
 import { isoTime } from '../../../base/values/moment.js';
+import type { OptionalFeature } from '../../../data/disk/identity/features.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
 import { parseReceivedKey } from '../../../metadata/index/schema/mirror-rows.js';
-import { encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
+import { changeRange, encodeSnapshot, snapshotKey } from '../../../metadata/index/schema/snapshot-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type * as api from '../../namespace/api/snapshots.js';
 import type { Space } from '../../namespace/content/space.js';
@@ -24,11 +25,14 @@ import type { SnapshotSet } from '../../namespace/transactions/snapshot-set.js';
 import type { CommitScheduler } from '../../namespace/write/scheduler.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
 import { differences } from './differences.js';
+import { ExcludedDirectories } from './excluded-directories.js';
 import { freedBytesOf } from './freed-space.js';
 import { SnapshotRelease } from './release.js';
 import { Restore } from './restore.js';
 import type { RestoreDependencies } from './restore-run.js';
-import { SnapshotFiles, checkLive } from './snapshot-tree.js';
+import { PRESENT } from './saved-state.js';
+import { SnapshotFiles } from './snapshot-tree.js';
+import { checkLive } from './snapshot-watch.js';
 
 export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly clock: Clock;
@@ -39,7 +43,7 @@ export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly space: Pick<Space, 'indexHasRoom' | 'makeIndexRoom'>;
   readonly tasks: Supervisor;
   /** See `NamespaceOptions`. */
-  readonly nodesKnow?: ((feature: 'full-snapshots' | 'cluster-snapshots') => Promise<boolean>) | undefined;
+  readonly nodesKnow?: ((feature: OptionalFeature) => Promise<boolean>) | undefined;
   readonly stopped: () => boolean;
 };
 
@@ -67,6 +71,12 @@ export class PoolSnapshots implements api.SnapshotStore {
   onChange: api.SnapshotStore['onChange'];
   /** Resolves when the received changes of a mirror are applied, and rejects if that is not possible now. */
   afterMirrorChange: () => Promise<void> = () => Promise.resolve();
+  /** Resolves when no purge is changing the snapshots with these ids. */
+  afterPurge: (ids: readonly number[]) => Promise<void> = () => Promise.resolve();
+  /** Is called when the data of deleted snapshots has been released. */
+  onDeleted: () => void = () => undefined;
+  readonly restoring: number[] = [];
+  readonly exclusions: ExcludedDirectories;
   readonly #options: PoolSnapshotsOptions;
   readonly #set: SnapshotSet;
   readonly #release: SnapshotRelease;
@@ -74,12 +84,14 @@ export class PoolSnapshots implements api.SnapshotStore {
 
   constructor(options: PoolSnapshotsOptions) {
     this.#options = options;
+    this.exclusions = new ExcludedDirectories({ ...options, allowPartial: () => this.allowPartial() });
     this.#releasing = options.tasks.add({
       name: 'snapshot-release',
       what: 'release of deleted snapshots',
       effect: 'writes',
       step: async () => {
         await this.#release.run();
+        this.onDeleted();
         if (this.deleting > 0) this.#releasing.wake(SNAPSHOT_RETRY_MS);
       },
     });
@@ -151,35 +163,55 @@ export class PoolSnapshots implements api.SnapshotStore {
    */
   async commitOpenFiles(): Promise<void> {
     const { activeInodes, changes, scheduler } = this.#options;
-    for (const { ino, openForWriting } of activeInodes.all()) {
-      if (openForWriting) await changes.flushKernel?.(ino);
-    }
+    const written = activeInodes.all().filter(({ openForWriting }) => openForWriting);
+    await Promise.all(written.map(async ({ ino }) => changes.flushKernel?.(ino)));
     await scheduler.commitAll(activeInodes.all().filter(({ top }) => top !== undefined));
+  }
+
+  /**
+   * The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written
+   * stays as committed.
+   */
+  async #commitClosedFiles(): Promise<void> {
+    const { activeInodes, scheduler } = this.#options;
+    const closed = activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting);
+    await scheduler.commitAll(closed);
+  }
+
+  async isUnchangedSince({ id, full, excluded = [] }: api.Snapshot): Promise<boolean> {
+    await this.#commitClosedFiles();
+    const wanted = await this.exclusions.inEffect(this.#options.metadataStore);
+    const isPurged = this.#set.purgesOf(id).length > 0;
+    if (isPurged || excluded.some((directory) => !wanted.includes(directory))) return false;
+    // Every change begins at a row that the snapshot holds: a new file changes its directory.
+    const changes = await this.#options.metadataStore.index.scan(changeRange(id, Infinity, 1));
+    return full && changes.length === 0 && this.#set.upTo(id) === id;
   }
 
   async create(name: string, options: api.SnapshotOptions = {}): Promise<api.Snapshot> {
     const { scheduled = false, needsRoom = 'data', needsFull = false, part } = options;
-    const { activeInodes, scheduler, writeBack, metadataStore, nodesKnow } = this.#options;
+    const { writeBack, metadataStore, nodesKnow } = this.#options;
     checkName(name);
-    const isPart = part !== undefined && (await this.#allowParts());
+    const isPart = part !== undefined && (await this.#allow('cluster-snapshots'));
     const hasFull = (): boolean => metadataStore.features.has('full-snapshots');
     const full = needsFull || nodesKnow === undefined || hasFull() || (await nodesKnow('full-snapshots'));
     if (needsRoom === 'data' || !this.#set.indexHasRoom()) await writeBack.room();
-    // The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written
-    // stays as committed.
-    await scheduler.commitAll(
-      activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting),
-    );
+    await this.#commitClosedFiles();
     // The live rows of a mirror are a mixture of two states while received changes are applied.
     for (;;) {
       try {
         if (metadataStore.mirrors.changing !== undefined) await this.afterMirrorChange();
-        return await this.#take((change) => {
+        return await this.#take(async (change) => {
           if (metadataStore.mirrors.changing !== undefined) throw new MirrorChanging();
           if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
           if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
+          const excluded = needsFull ? [] : await this.exclusions.inEffect(change);
           // Every snapshot after a full one must be full.
-          const row = { ...this.#newRow(change, name, scheduled), full: full || hasFull() };
+          const row = {
+            ...this.#newRow(change, name, scheduled),
+            full: full || hasFull(),
+            ...(excluded.length > 0 && { excluded }),
+          };
           const hadSplitBuckets = metadataStore.splitBuckets.size > 0;
           return isPart ? { ...row, part: { ...part, hadSplitBuckets } } : row;
         }, full);
@@ -189,13 +221,35 @@ export class PoolSnapshots implements api.SnapshotStore {
     }
   }
 
-  /** Enables the feature that a cluster's part needs, unless a node could not read it. */
-  async #allowParts(): Promise<boolean> {
+  /** Enables a feature, and returns false instead if a node could not read it. */
+  async #allow(feature: OptionalFeature): Promise<boolean> {
     const { metadataStore, changes, nodesKnow } = this.#options;
-    if (metadataStore.features.has('cluster-snapshots')) return true;
-    const mayGain = nodesKnow === undefined || (await nodesKnow('cluster-snapshots'));
-    if (mayGain) await changes.first('cluster-snapshots', async () => undefined);
+    if (metadataStore.features.has(feature)) return true;
+    const mayGain = nodesKnow === undefined || (await nodesKnow(feature));
+    if (mayGain) await changes.first(feature, async () => undefined);
     return mayGain;
+  }
+
+  /** Enables the feature that exclusions and purges need. @throws OperatingError ENOTSUP */
+  async allowPartial(): Promise<void> {
+    if (await this.#allow('partial-snapshots')) return;
+    refuse('ENOTSUP', 'a node of the cluster is too old to exclude or purge a path', 'Upgrade all nodes first.');
+  }
+
+  /** Gives snapshots new slots, so that the kernel forgets what it has cached of them. */
+  async renumber(ids: readonly number[]): Promise<void> {
+    const told: Promise<unknown>[] = [];
+    await this.#options.changes.run(async (change) => {
+      for (const snapshot of this.#set.live.filter(({ id }) => ids.includes(id))) {
+        const changed = this.#put(change, { ...snapshot, slot: change.newSnapshotSlot() });
+        change.onCommit(() => {
+          const telling = this.onChange?.(changed, 'purged');
+          if (telling !== undefined) told.push(telling.catch(ignoreFailure));
+        });
+      }
+      change.changesSnapshots = true;
+    });
+    await Promise.all(told);
   }
 
   /**
@@ -218,7 +272,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     });
   }
 
-  async #take(body: (change: MetadataTransaction) => api.Snapshot, full = true): Promise<api.Snapshot> {
+  async #take(body: (change: MetadataTransaction) => Awaitable<api.Snapshot>, full = true): Promise<api.Snapshot> {
     const { metadataStore, changes } = this.#options;
     if (!metadataStore.features.has('snapshots')) await changes.first('snapshots', async () => undefined);
     return this.#announced('created', body, full);
@@ -267,6 +321,9 @@ export class PoolSnapshots implements api.SnapshotStore {
           `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}, and a hold cannot be shortened`,
         );
       }
+      if (this.#set.runningPurge?.snapshots.includes(snapshot.id) === true) {
+        refuse('EBUSY', `a purge is changing the snapshot "${name}"`, 'Try again when the purge has ended.');
+      }
       return this.#put(change, { ...snapshot, heldUntilSeconds: untilSeconds });
     });
   }
@@ -302,7 +359,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     for (const snapshot of [from, to ?? from]) checkLive(metadataStore, snapshot);
     const view = metadataStore.index.view();
     try {
-      yield* differences(view, clock, from.id, to?.id ?? Infinity);
+      yield* differences(view, clock, from, to ?? PRESENT);
     } finally {
       view.close();
     }
@@ -314,6 +371,15 @@ export class PoolSnapshots implements api.SnapshotStore {
     to: readonly string[],
     options: api.RestoreOptions = {},
   ): Promise<api.RestoreProgress> {
-    return new Restore(this.#options, snapshot, { from: path, to }, options).run();
+    return this.whileRestoring(snapshot, () => new Restore(this.#options, snapshot, { from: path, to }, options).run());
+  }
+
+  async whileRestoring<T>({ id }: api.Snapshot, work: () => Promise<T>): Promise<T> {
+    this.restoring.push(id);
+    try {
+      return await work();
+    } finally {
+      this.restoring.splice(this.restoring.indexOf(id), 1);
+    }
   }
 }

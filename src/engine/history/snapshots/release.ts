@@ -36,7 +36,7 @@ import type { MetadataStore } from '../../namespace/transactions/metadata-store.
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
 /** The saved rows or ranges that one transaction handles. Each takes several reads. */
-const STEP_ITEMS = CHANGE_STEP_ROWS / 2;
+export const STEP_ITEMS = CHANGE_STEP_ROWS / 2;
 
 export class SnapshotRelease {
   /** The key in the table of changes at which the work on a snapshot continues. The rows before it stay. */
@@ -101,7 +101,7 @@ async function releaseRow(change: MetadataTransaction, listedAs: Buffer, { id, k
 }
 
 /** Returns true when the content has no range left for this snapshot. */
-async function releaseRanges(
+export async function releaseRanges(
   change: MetadataTransaction,
   listedAs: Buffer,
   { id, key }: Listed,

@@ -19,12 +19,15 @@ import type { WriteBack } from '../../namespace/write/write-back.js';
 import { InodeCopier, type CopierDependencies, type Cursor } from './inode-copier.js';
 import { restoreAccess, type Limits } from '../../namespace/tree/restored-access.js';
 import { SavedState } from './saved-state.js';
-import { checkLive, type SnapshotFilesOptions } from './snapshot-tree.js';
+import { type SnapshotFilesOptions } from './snapshot-tree.js';
+import { watchSnapshot } from './snapshot-watch.js';
+import { UnreadableFiles, type UnreadableFilesDependencies } from './unreadable-files.js';
 
 export interface RestoreDependencies
   extends
     CopierDependencies,
     SnapshotFilesOptions,
+    Pick<UnreadableFilesDependencies, 'unreadable'>,
     Pick<NamespaceDependencies, 'activeInodes' | 'directories' | 'stopped'> {
   readonly changes: ObjectChanges;
   readonly buckets: Buckets;
@@ -51,13 +54,18 @@ export const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
   'EDQUOT',
   'EIO',
 ]);
+export const LACKS_DATA = "some of the snapshot's data of this file cannot be read";
 /** The steps between two yields. */
 const YIELD_STEPS = 8;
+
+export const startsWith = (path: Path, start: Path): boolean => start.every((name, depth) => path[depth] === name);
 
 export class RestoreRun {
   readonly state: SavedState;
   readonly copier: InodeCopier;
   readonly progress = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
+  readonly #checkSnapshot: () => void;
+  readonly #unreadable: UnreadableFiles;
   #steps = 0;
 
   /** @param inPlace true if the files return to their own paths */
@@ -67,13 +75,29 @@ export class RestoreRun {
     readonly options: RestoreOptions,
     readonly inPlace: boolean,
   ) {
-    this.state = new SavedState(dependencies.metadataStore.index, snapshot.id, dependencies.clock, snapshot.full);
+    this.state = new SavedState(dependencies.metadataStore.index, snapshot, dependencies.clock, snapshot.full);
     this.copier = new InodeCopier(dependencies, this.state);
+    this.#unreadable = new UnreadableFiles(dependencies);
+    this.#checkSnapshot = watchSnapshot(dependencies.metadataStore, snapshot);
   }
 
-  /** @throws OperatingError ESTALE if the snapshot was deleted, so that what was read of it may be wrong */
+  /**
+   * @throws OperatingError ESTALE or EBUSY if the snapshot was deleted or purged, so that what was read of it may be
+   * wrong
+   */
   checkLive(): void {
-    checkLive(this.dependencies.metadataStore, this.snapshot);
+    this.#checkSnapshot();
+  }
+
+  /** Returns the paths that were purged from the snapshot. */
+  purgedPaths(): Path[] {
+    const purges = this.dependencies.metadataStore.snapshots.purgesOf(this.snapshot.id);
+    return purges.map(({ path }) => path).filter((path) => path.length > 0);
+  }
+
+  /** Returns true if the snapshot's file has data that is known to be unreadable. */
+  lacksData(source: InodeRow): Promise<boolean> {
+    return this.#unreadable.has(this.state, source);
   }
 
   /** Runs one transaction. The restore waits for the disks and the kernel only now and then. */
@@ -105,9 +129,13 @@ export class RestoreRun {
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (!PATH_ERRORS.has(error.code) && !(error instanceof MirrorError)) throw error;
-      this.progress.failed++;
-      this.options.onFailure?.(path, error.message);
+      this.reportFailure(path, error.message);
     }
+  }
+
+  reportFailure(path: Path, reason: string): void {
+    this.progress.failed++;
+    this.options.onFailure?.(path, reason);
   }
 
   omit(path: Path, kind: Omission['kind'], reason: string): void {

@@ -34,13 +34,13 @@ import { addEntry, makeDirectory, publishFile } from '../../namespace/tree/entri
 import { admitsEveryone, admitsOnly, madePrivate } from '../../namespace/tree/private-paths.js';
 import { hasChanged, haveOtherXattrs, isCopyOf, isSameObject } from './comparison.js';
 import { MovedKeys } from './moved-keys.js';
-import { RestoreRun, type Path, type RestoreDependencies } from './restore-run.js';
+import { LACKS_DATA, RestoreRun, startsWith, type Path, type RestoreDependencies } from './restore-run.js';
 import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
 import { moveKeyBack, placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
 import { RestoredSettings } from './restored-settings.js';
 import { RestoredVersions } from './restored-versions.js';
-import { SavedState } from './saved-state.js';
+import { PRESENT, SavedState } from './saved-state.js';
 import { StatePaths } from './state-paths.js';
 
 /** The copy of a file with several names, some of which may still follow. */
@@ -70,7 +70,7 @@ export class Restore {
     const run = new RestoreRun(dependencies, snapshot, options, paths.from.join('/') === paths.to.join('/'));
     this.#run = run;
     this.#paths = new StatePaths(run.state, dependencies.clock);
-    this.#live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
+    this.#live = new SavedState(dependencies.metadataStore.index, PRESENT, dependencies.clock);
     this.#settings = new RestoredSettings(run);
     this.#buckets = new RestoredBuckets(run);
     this.#versions = new RestoredVersions(run, this.#settings);
@@ -111,6 +111,9 @@ export class Restore {
         'not-in-snapshot',
         'an earlier release took the snapshot, so it holds no S3 checksums, parts, older versions or buckets',
       );
+    }
+    for (const purged of run.purgedPaths().filter((path) => startsWith(path, from))) {
+      run.omit([...to, ...purged.slice(from.length)], 'not-in-snapshot', 'the path was purged from the snapshot');
     }
     const place = await this.#topPlace(sources);
     await this.#restore(source, place);
@@ -190,13 +193,20 @@ export class Restore {
     for (const name of path) {
       const entry = await this.#run.state.dirent(rows.at(-1)?.ino ?? ROOT_INO, name);
       if (entry === undefined) {
-        throw new OperatingError('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file`, {
+        const why = this.#whyAbsent(path, rows);
+        throw new OperatingError('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file${why}`, {
           subcode: SUBCODES.notHere,
         });
       }
       rows.push(await this.#source(entry.ino));
     }
     return rows;
+  }
+
+  #whyAbsent(path: Path, above: readonly InodeRow[]): string {
+    const run = this.#run;
+    if (above.some(({ ino }) => run.snapshot.excluded?.includes(ino))) return ', because its directory was excluded';
+    return run.purgedPaths().some((purged) => startsWith(path, purged)) ? ', because the path was purged' : '';
   }
 
   async #source(ino: Ino): Promise<InodeRow> {
@@ -380,6 +390,9 @@ export class Restore {
       live: await this.#buckets.restore(saved, await this.#row(ino), path),
       depth: path.length,
     };
+    if (run.snapshot.excluded?.includes(source.ino) === true) {
+      run.omit(path, 'not-in-snapshot', 'the directory was excluded from the snapshot, so no file in it is restored');
+    }
     const below = { parent: ino, oldParent: source, bucket: bucket ?? own.bucket, isTop: false, isExposed: false };
     for await (const entry of this.#paths.entries(source.ino)) {
       const place = { ...below, name: entry.name, path: [...path, entry.name] };
@@ -567,8 +580,10 @@ export class Restore {
   async #copy(source: InodeRow, place: Place): Promise<Ino> {
     const run = this.#run;
     const { parent, name, path, isExposed } = place;
+    const lacksData = await run.lacksData(source);
     const { ino } = await run.copy(source, async (change, copy, now) => {
       const entry = await change.dirent(parent, name);
+      if (lacksData && entry !== undefined) refuse('EIO', `${LACKS_DATA}, so the present file stays`);
       const replaced = entry === undefined || entry.type === S_IFDIR ? [] : [await target(change, entry)];
       const present = [...replaced, ...(await originalOf(change, source, entry?.ino))];
       let row = await run.withAccess(change, source, changedInode(copy, { links: 1 }), path, { present, isExposed });
@@ -577,6 +592,7 @@ export class Restore {
       const storageClass = this.#settings.classOfCopy(source, place.oldParent, await directory(change, parent));
       await publishFile(change, this.dependencies.directories, withClass(row, storageClass), place, now);
     });
+    if (lacksData) run.reportFailure(path, `${LACKS_DATA}; the rest is restored`);
     run.progress.files++;
     run.progress.bytes += source.allocatedBytes;
     return ino;

@@ -6,7 +6,7 @@ import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_BYTES, NAME_BYTES_MAX } from '../../../base/limits.js';
 import type { IndexStore, Range, Row } from '../../../metadata/index/api/index-store.js';
-import { compareKeys, keyAfter, prefixEnd } from '../../../metadata/index/kv/keys.js';
+import { compareKeys, keyAfter, keyOf, KeyReader, prefixEnd } from '../../../metadata/index/kv/keys.js';
 import { decodeDirent, type DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../../metadata/index/schema/extent-row.js';
 import { decodeInode, type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
@@ -18,12 +18,14 @@ import {
   savedRowKey,
   savedRowRange,
   type SavedRange,
+  type SnapshotRow,
 } from '../../../metadata/index/schema/snapshot-rows.js';
 import { direntKey, extentKey, extentRange, inodeKey } from '../../../metadata/index/schema/tables.js';
 import { holdsRow, traitsOf } from '../../../metadata/index/schema/traits.js';
 import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { extentOfRow, type ContentId } from '../../namespace/content/content.js';
 import { clipped, savedContent, savedIn, slices, without, type Span } from '../../namespace/content/saved-ranges.js';
+import { ExcludedEntries } from './excluded-entries.js';
 
 export type Source = Pick<IndexStore, 'get' | 'scan'>;
 
@@ -67,23 +69,53 @@ function limited(all: readonly Extent[], end: number | undefined): Extents {
   return { extents, end: (count < 0 ? end : undefined) ?? (last?.offset ?? 0) + (last?.bytes ?? 0) };
 }
 
+/** Returns the key that follows all entries of the directory to which an entry belongs. */
+function keyAfterDirectory(key: Buffer): Buffer {
+  const directory = new KeyReader(key).number();
+  return keyOf(key.readUInt8(0))
+    .number(directory + 1)
+    .end();
+}
+
+/** What a reader must know of a snapshot. Without `excluded`, it also sees the rows whose contents are not saved. */
+export type StateChoice = Pick<SnapshotRow, 'id' | 'excluded'>;
+
+/** Chooses the live rows. */
+export const PRESENT: StateChoice = { id: Infinity };
+
 export class SavedState {
+  /** That of the snapshot, or Infinity for the live rows. */
+  readonly id: number;
+  readonly #excluded: ExcludedEntries | undefined;
+
   /**
-   * @param id that of the snapshot, or Infinity for the live rows
    * @param clock is used to yield during a long scan
    * @param full see `SnapshotRow`; a table that the snapshot does not hold appears empty
    */
   constructor(
     private readonly source: Source,
-    readonly id: number,
+    { id, excluded }: StateChoice,
     private readonly clock: Pick<Clock, 'yield'>,
     readonly full = false,
-  ) {}
+  ) {
+    this.id = id;
+    this.#excluded = excluded && new ExcludedEntries({ get: (key) => this.#stored(key) }, excluded);
+  }
+
+  /** True if the state leaves out the contents of some directories. */
+  get hasExclusions(): boolean {
+    return this.#excluded !== undefined;
+  }
+
+  get(key: Uint8Array): Awaitable<Buffer | undefined> {
+    if (this.#excluded === undefined) return this.#stored(key);
+    return when(this.#excluded.hides(key), (isHidden) => (isHidden ? undefined : this.#stored(key)));
+  }
 
   /**
    * The live row is read first. If a commit replaces it between the two reads, it saves the row, so no lock is needed.
    */
-  get(key: Uint8Array): Awaitable<Buffer | undefined> {
+  #stored(key: Uint8Array): Awaitable<Buffer | undefined> {
     const { source, id } = this;
     if (id === Infinity) return source.get(key);
     if (!holdsRow(this, key)) return undefined;
@@ -95,7 +127,27 @@ export class SavedState {
   }
 
   /** Scans forward, in a range of one of the saved tables. */
-  async scan({ start, end, limit }: Range): Promise<Row[]> {
+  scan(range: Range): Promise<Row[]> {
+    return this.#excluded === undefined ? this.#scanStored(range) : this.#scanShown(range, this.#excluded);
+  }
+
+  async #scanShown({ start, end, limit }: Range, excluded: ExcludedEntries): Promise<Row[]> {
+    const found: Row[] = [];
+    let from = start;
+    for (;;) {
+      const rows = await this.#scanStored({ start: from, end, limit });
+      for (const row of rows) {
+        if (!(await excluded.hides(row.key))) found.push(row);
+      }
+      const last = rows.at(-1);
+      if (last === undefined || rows.length < limit || found.length >= limit) return found.slice(0, limit);
+      from = last === found.at(-1) ? keyAfter(last.key) : keyAfterDirectory(last.key);
+      if (compareKeys(from, end) >= 0) return found;
+      await this.clock.yield();
+    }
+  }
+
+  async #scanStored({ start, end, limit }: Range): Promise<Row[]> {
     if (this.id === Infinity) return this.source.scan({ start, end, limit });
     if (!this.full && traitsOf(start)?.saved !== 'always') return [];
     const found: Row[] = [];
@@ -128,7 +180,7 @@ export class SavedState {
     }
     // The page may end among the saved rows of one key.
     const cut = saved.length < limit ? undefined : saved.at(-1)?.key;
-    if (cut !== undefined) merged.set(cut.toString('latin1'), { key: cut, value: await this.get(cut) });
+    if (cut !== undefined) merged.set(cut.toString('latin1'), { key: cut, value: await this.#stored(cut) });
     const rows = [...merged.values()].flatMap(({ key, value }) =>
       value === undefined || (cut !== undefined && compareKeys(key, cut) > 0) ? [] : { key, value },
     );
@@ -147,7 +199,10 @@ export class SavedState {
   }
 
   #anyInode(ino: number): Awaitable<InodeRow | undefined> {
-    return when(this.get(inodeKey(ino)), (value) => value && decodeInode(ino, value));
+    return when(this.#stored(inodeKey(ino)), (value) => {
+      const row = value && decodeInode(ino, value);
+      return row === undefined || this.#excluded === undefined ? row : this.#excluded.shown(row);
+    });
   }
 
   dirent(parent: number, name: string): Awaitable<DirentRow | undefined> {

@@ -1,7 +1,7 @@
 /**
- * Serves the files of one snapshot. It caches inode rows and extents, which cannot go stale, and checks for each call
- * that the snapshot still exists. It shares the cache, the locations and the pins of blobs with the readers of the live
- * tree (I5).
+ * Serves the files of one snapshot. It caches inode rows and extents, which only a purge outdates, and checks for each
+ * call that the snapshot still exists. It shares the cache, the locations and the pins of blobs with the readers of the
+ * live tree (I5).
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -33,9 +33,9 @@ import type { Span } from '../../namespace/content/saved-ranges.js';
 import { SNAPSHOT_CACHE_BYTES_MAX } from '../limits.js';
 import type { Fetched } from '../../namespace/read/fetcher.js';
 import { PieceFetcher } from '../../namespace/read/pieces.js';
-import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import { SavedFile, type SavedFileSource } from './saved-file.js';
-import { SavedState, type Extents } from './saved-state.js';
+import { PRESENT, SavedState, type Extents } from './saved-state.js';
+import { checkLive } from './snapshot-watch.js';
 
 const LIST_ROWS = 64;
 /** The estimated heap size of a cached file without its extents. */
@@ -44,11 +44,6 @@ const FILE_OBJECT_BYTES = 512;
 export interface SnapshotFilesOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'fetcher' | 'pins'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly clock: Pick<Clock, 'yield'>;
-}
-
-/** @throws OperatingError ESTALE if the snapshot is deleted, so that some of its saved rows may be gone */
-export function checkLive({ snapshots }: MetadataStore, { id, name }: Snapshot): void {
-  if (snapshots.upTo(id) !== id) refuse('ESTALE', `the snapshot "${name}" has been deleted`);
 }
 
 export class SnapshotFiles implements SnapshotTree {
@@ -65,11 +60,11 @@ export class SnapshotFiles implements SnapshotTree {
     private readonly snapshot: Snapshot | undefined,
   ) {
     const { metadataStore, fetcher, pins, clock } = options;
-    this.#state = new SavedState(metadataStore.index, snapshot?.id ?? Infinity, clock);
+    this.#state = new SavedState(metadataStore.index, snapshot ?? PRESENT, clock);
     this.#source = {
       pieces: new PieceFetcher(fetcher, pins),
       clock,
-      wholeExtent: (row) => this.#checked(this.#state.wholeExtent(row)),
+      wholeExtent: (row) => this.#unlessPurged(row, this.#state.wholeExtent(row)),
       extents: (row, range) => this.#extents(row, range),
       resized: (file) => {
         // The cache measures only new entries.
@@ -84,6 +79,16 @@ export class SnapshotFiles implements SnapshotTree {
     return when(reading, (result) => {
       if (this.snapshot !== undefined) checkLive(this.options.metadataStore, this.snapshot);
       return result;
+    });
+  }
+
+  /** Nothing is saved for a purged file, so the extents that were found for it may be those of a later state. */
+  #unlessPurged<T>({ ino }: InodeRow, reading: Awaitable<T>): Awaitable<T> {
+    return when(this.#checked(reading), (result) => {
+      if (this.options.metadataStore.snapshots.purges.length === 0) return result;
+      return when(this.#state.inode(ino), (row) =>
+        row === undefined ? refuse('ESTALE', `inode ${ino} was purged from the snapshot`) : result,
+      );
     });
   }
 
@@ -147,7 +152,7 @@ export class SnapshotFiles implements SnapshotTree {
   }
 
   async #extents(row: InodeRow, range: Span): Promise<Extents> {
-    return this.options.metadataStore.exclusively(() => this.#checked(this.#state.extents(row, range)));
+    return this.options.metadataStore.exclusively(() => this.#unlessPurged(row, this.#state.extents(row, range)));
   }
 
   async read(ino: Ino, offset: number, bytes: number): Promise<Fetched> {

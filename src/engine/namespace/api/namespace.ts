@@ -35,8 +35,8 @@ export interface Caller {
    */
   readonly writesFromCache?: boolean;
   /**
-   * True if the program waits for this write, and gets its error. The kernel may not have dated it, despite
-   * `datesContent`.
+   * True if the program waits for this write, and gets its error. Despite `datesContent`, the kernel has not dated it
+   * if a daemon of an earlier release opened the file with FOPEN_DIRECT_IO.
    */
   readonly writesThrough?: boolean;
   /**
@@ -184,7 +184,8 @@ export interface Namespace {
   /**
    * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier
    * write error
-   * @throws OperatingError ESTALE; once, the error of a failed write-back
+   * @throws OperatingError ESTALE; once, the error of a failed write-back; ENOSPC if the handle was opened write-only
+   * on a pool that is still full
    */
   getattr(ino: Ino, handle?: Handle): Awaitable<Attributes>;
   setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes>;
@@ -278,10 +279,6 @@ export interface Namespace {
   distrustsCache?(ino: Ino): boolean;
   /** Returns undefined unless a failed write may have left the kernel with a wrong size for this file. */
   staleFile?(ino: Ino): StaleFile | undefined;
-  /** Returns true if the file that was just opened is empty, and one of its quotas has little room. */
-  startsNearQuota?(ino: Ino): boolean;
-  /** True if a write would probably be refused now for lack of space. */
-  readonly full: boolean;
   /** True while a mirror is changing. A name that `lookup` does not find may then appear without a notification. */
   readonly showsOldState?: boolean;
   /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */

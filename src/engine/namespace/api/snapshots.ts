@@ -1,6 +1,6 @@
 /**
- * The interface of a pool's snapshots. A snapshot is the committed state of the whole tree at one moment, and never
- * changes (I12). Every change below is durable when its promise resolves. The store checks no permissions.
+ * The interface of a pool's snapshots. A snapshot is the committed state of the whole tree at one moment, and only a
+ * purge changes it (I12). Every change below is durable when its promise resolves. The store checks no permissions.
  *
  * Paths are lists of names from the pool's root, and names have one character for each byte, as in `Namespace`.
  */
@@ -113,7 +113,28 @@ export interface RestoreOptions {
   readonly oldPermissions?: boolean | undefined;
 }
 
+export interface ExcludedDirectory {
+  readonly path: readonly string[];
+  /** Why snapshots keep the contents all the same. */
+  readonly obstacle: string | undefined;
+}
+
+/** The directories that snapshots show as empty, and whose contents they do not keep. */
+export interface Exclusions {
+  /**
+   * Marks a directory for all later snapshots, or removes its mark. Returns false if nothing had to change.
+   * @throws OperatingError ENOENT, ENOTDIR, EINVAL, ENOSPC (too many), ENOTSUP (a node is too old), EROFS
+   */
+  set(path: readonly string[], isExcluded: boolean): Promise<boolean>;
+  list(): Promise<ExcludedDirectory[]>;
+  /** Returns the paths that a snapshot has excluded, as they were at its time. */
+  of(snapshot: Snapshot): Promise<string[][]>;
+}
+
 export interface SnapshotStore {
+  readonly exclusions: Exclusions;
+  /** The id of the snapshot of each restore and rollback that is under way. */
+  readonly restoring: readonly number[];
   /** In order of creation. */
   all(): readonly Snapshot[];
   get(name: string): Snapshot | undefined;
@@ -126,8 +147,8 @@ export interface SnapshotStore {
   readonly savedBytes: number;
   /** The number of deleted snapshots whose data is still being released. */
   readonly deleting: number;
-  /** Is called at the commit that creates or deletes a snapshot. That call waits for the promise. */
-  onChange: ((snapshot: Snapshot, change: 'created' | 'deleted') => Promise<void>) | undefined;
+  /** Is called at the commit that creates, deletes or has purged a snapshot. That call waits for the promise. */
+  onChange: ((snapshot: Snapshot, change: 'created' | 'deleted' | 'purged') => Promise<void>) | undefined;
 
   /** @throws OperatingError EEXIST, EINVAL (the name), ENOSPC (the pool is full, or has SNAPSHOTS_MAX), EROFS */
   create(name: string, options?: SnapshotOptions): Promise<Snapshot>;
@@ -147,6 +168,12 @@ export interface SnapshotStore {
    * @throws OperatingError ENOENT, EPERM (a hold cannot be shortened), EROFS
    */
   hold(name: string, untilSeconds: number): Promise<Snapshot>;
+
+  /**
+   * Returns true if nothing that a snapshot holds has changed since this one, so that a new one would equal it. Like
+   * `create`, it first commits the files that are closed.
+   */
+  isUnchangedSince(snapshot: Snapshot): Promise<boolean>;
 
   /** Returns a new reader of a snapshot. It has a cache, so a caller that reads much should keep it. */
   tree(snapshot: Snapshot): SnapshotTree;
@@ -180,7 +207,10 @@ export interface SnapshotOptions {
   readonly scheduled?: boolean;
   /** With 'index', a pool that has no room for file data takes the snapshot too. */
   readonly needsRoom?: 'data' | 'index';
-  /** Without it, the snapshot has the earlier format while a node could not lead a partition with full snapshots. */
+  /**
+   * Without it, the snapshot leaves out the excluded directories, and has the earlier format while a node could not
+   * lead a partition with full snapshots.
+   */
   readonly needsFull?: boolean;
   /** A partition gives it. While a node could not read it, the snapshot has none. */
   readonly part?: Omit<ClusterPart, 'hadSplitBuckets'> | undefined;

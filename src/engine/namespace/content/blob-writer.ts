@@ -7,6 +7,7 @@ import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { BlobProfile, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import { readOnlyError } from '../../../metadata/index/api/index-store.js';
+import { PACK_EXTENT_BYTES_MIN, UNPACKED_BYTES_MAX } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Space } from './space.js';
 
@@ -23,6 +24,12 @@ export class BlobWriter {
     this.#metadataStore = metadataStore;
     this.#space = space;
     this.#buffers = buffers;
+  }
+
+  /** Smaller data is to be stored inline. Nothing is packed while disks are offline, so that ends at a limit. */
+  get inlineBytesMax(): number {
+    const isIndexFull = this.#metadataStore.unpackedBytes >= UNPACKED_BYTES_MAX && !this.#storage.storesInFull;
+    return isIndexFull ? PACK_EXTENT_BYTES_MIN + 1 : this.#storage.smallBytesMax;
   }
 
   /**
@@ -87,7 +94,7 @@ export class BlobWriter {
         if (!isErrno(thrown, 'ENOSPC')) throw thrown;
         // The disks have refused the blob, whatever the last measurement says.
         const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
-        const hasGained = await this.#space.reclaim({ bytes, storageClass });
+        const hasGained = await this.#space.reclaimForWrite({ bytes, storageClass }, 2 * this.#storage.blobBytesMax);
         // Other work, or a new measurement, may have shown that much room. Nothing was reclaimed then, so the disks are
         // asked again.
         const fitsNow = this.#space.blobRoomOf(storageClass) >= bytes;

@@ -27,6 +27,7 @@ import type { Storage } from '../../../data/storage/api/storage.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { type ContentId, deleteExtentRow } from './extent-rows.js';
+import { mayMoveData } from './replacement-rule.js';
 
 /** The ids of real write-backs contain an epoch, and are never 0. */
 export const KEPT_WRITE_BACK = 0;
@@ -57,7 +58,7 @@ export async function ownUsesOf({ index, features }: MetadataStore, blob: BlobId
 
 export interface KeptBlobsOptions {
   readonly metadataStore: MetadataStore;
-  readonly storage: Pick<Storage, 'nextBlob'>;
+  readonly storage: Pick<Storage, 'nextBlob' | 'protectionOf'>;
   readonly clock: Pick<Clock, 'yield'>;
   readonly epoch: number;
   /** See `NamespaceOptions.backedUpBelow`. */
@@ -80,12 +81,22 @@ export class KeptBlobs {
   }
 
   /**
-   * Deletes an extent whose data moves to another blob. Every rewrite must do that here, before it writes the new
-   * extent.
+   * Deletes an extent whose data moves to the blobs `targets`. Every rewrite must do that here, before it writes the
+   * new extents. It returns false and changes nothing if the data would survive fewer losses there (I21).
    */
-  async leave(change: MetadataTransaction, content: ContentId, extent: BlobExtent): Promise<void> {
-    const { blob } = extent;
+  async leave(
+    change: MetadataTransaction,
+    content: ContentId,
+    extent: BlobExtent,
+    targets: readonly BlobId[],
+  ): Promise<boolean> {
+    if (targets.length > 0 && !(await mayMoveData(this.#options, extent.blob, targets))) return false;
     deleteExtentRow(change, content, extent);
+    await this.#keep(change, extent.blob);
+    return true;
+  }
+
+  async #keep(change: MetadataTransaction, blob: BlobId): Promise<void> {
     if (blob === GIVEN_UP || blob >= this.#backedUpBelow) return;
     const key = keptKey(blob);
     const stamp = encodeNumber(this.#stamp);

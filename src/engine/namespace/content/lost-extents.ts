@@ -93,7 +93,8 @@ export class LostExtents {
     if (old.kind !== 'blob' || (await change.get(key))?.equals(value) !== true) hasChanged();
     exemptFromLocks(change, 'layout');
     if (stored !== undefined) change.registerBlob(stored);
-    await this.options.kept.leave(change, { ino, generation }, old);
+    // The old blob is lost, so the new ones need not be compared with it.
+    await this.options.kept.leave(change, { ino, generation }, old, []);
     let offset = start;
     for (const piece of pieces) {
       putExtentRow(change, { ino, generation }, { kind: 'blob', offset, ...piece });

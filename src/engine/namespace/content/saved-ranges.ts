@@ -116,7 +116,7 @@ export async function savedIn(
  */
 export async function unsavedIn(
   from: Source,
-  snapshots: SnapshotSet,
+  snapshots: Pick<SnapshotSet, 'viewersOf' | 'releasing'>,
   content: Content,
   range: Span,
   below = Infinity,
@@ -128,11 +128,9 @@ export async function unsavedIn(
     if (start >= end) continue;
     let reached = end;
     let left: Unsaved[] = [{ id, start, end }];
-    // The ranges of a later snapshot that is being deleted serve this one, until they are moved to it.
-    for (const holder of [
-      id,
-      ...snapshots.deleted.flatMap((each) => (each.id > id && each.id < below ? each.id : [])),
-    ]) {
+    // The ranges of a later snapshot that is being deleted or purged serve this one, until they are moved to it.
+    const later = snapshots.releasing.filter((each) => each > id && each < below);
+    for (const holder of [id, ...later]) {
       const saved = await savedIn(from, content, holder, { start, end: reached });
       left = without(clipped(left, start, saved.reached), saved.spans);
       reached = left[CHANGE_STEP_ROWS]?.start ?? saved.reached;
@@ -155,7 +153,7 @@ export function unchangedBytes(
   { ino, generation }: Content,
 ): Awaitable<number | undefined> {
   const { snapshots } = change;
-  if (!snapshots.newestIsLast) return undefined;
+  if (!snapshots.newestIsLast || snapshots.live.at(-1)?.excluded !== undefined) return undefined;
   const listing = changeKey(snapshots.newestId, savedRangesPrefix(ino, generation));
   const hasChanged = when(change.get(listing), (listed) => listed !== undefined || snapshots.hasSaved(inodeKey(ino)));
   return when(hasChanged, (changed) =>

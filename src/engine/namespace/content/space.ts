@@ -4,7 +4,7 @@
  * may not grow.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure, type OperatingError } from '../../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../../base/errors.js';
 import { attempt } from '../../../base/data/bytes.js';
 import type { StoreSpace } from '../../../base/data/store-space.js';
 import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -20,7 +20,7 @@ import {
 import type { PoolCapacity, Storage } from '../../../data/storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
-import { FREE_SHARE_OF_POOL } from '../limits.js';
+import { FREE_SHARE_OF_POOL, STATFS_BLOCK_BYTES } from '../limits.js';
 import { diskBytesOf } from '../transactions/blob-usage.js';
 import type { ClassSet } from '../transactions/class-set.js';
 
@@ -30,6 +30,19 @@ export interface SpaceFigures extends PoolCapacity {
    * space.
    */
   readonly availableBytes: number;
+  /**
+   * The unused space in blobs that is not part of that, because disks are offline and new blobs would lack shards
+   * (I21).
+   */
+  readonly withheldBytes?: number;
+}
+
+/** A caller lacks room only because a failure keeps the kept blobs from being released. */
+export class UnfreedSpaceError extends OperatingError {
+  constructor(cause: OperatingError) {
+    const hint = cause.hint ?? 'Run "ostraka status" to see which disk is failing.';
+    super('EIO', `unused space cannot be freed: ${cause.message}`, { hint, cause });
+  }
 }
 
 /** The room that a caller lacks. Without a class, room in any class will do. */
@@ -41,7 +54,6 @@ export interface Need {
 /** Frees space of one kind, and resolves with true if there was any. */
 type Reclaimer = () => Promise<boolean>;
 
-const BLOCK_BYTES = 4096;
 /** The free inodes that statfs reports. Inode numbers do not run out, but some programs need a figure. */
 const FILES_FREE = 2 ** 32;
 
@@ -54,10 +66,10 @@ export function statusOf(
   dirtyBytes: number,
   inodes: number,
 ): FileSystemStatus {
-  const blocksFree = Math.max(0, Math.floor((availableBytes - dirtyBytes) / BLOCK_BYTES));
+  const blocksFree = Math.max(0, Math.floor((availableBytes - dirtyBytes) / STATFS_BLOCK_BYTES));
   return {
-    blockBytes: BLOCK_BYTES,
-    blocks: Math.floor(usableBytes / BLOCK_BYTES),
+    blockBytes: STATFS_BLOCK_BYTES,
+    blocks: Math.floor(usableBytes / STATFS_BLOCK_BYTES),
     blocksFree,
     blocksAvailable: blocksFree,
     files: inodes + FILES_FREE,
@@ -78,6 +90,8 @@ export class Space {
   reclaimer: Reclaimer = async () => false;
   /** The same for the blobs that are kept for the newest index backup. It writes another backup. */
   keptReclaimer: Reclaimer = async () => false;
+  /** Returns why the last release of those blobs has failed, if it has. */
+  releaseFailure: () => OperatingError | undefined = () => undefined;
   /** Deletes a segment file whose freed records still take space. The compactor sets it. */
   segmentReclaimer: Reclaimer = async () => false;
   /** Repacks sparse blobs. The repacker sets it. */
@@ -86,6 +100,8 @@ export class Space {
   spreader: (need: Need) => Promise<boolean> = async () => false;
   /** Asks the other partitions of a cluster to reclaim their space, which lies on the same stores. */
   othersReclaimer: Reclaimer = async () => false;
+  /** Deletes scheduled snapshots, as far as the schedule's budget allows. The schedule sets it. */
+  historyReclaimer: (need: Need) => Promise<boolean> = async () => false;
   /** By class, the sparse space on the disks that lies in unreadable blobs. It counts as live. The repacker sets it. */
   unreadableDiskBytes: ReadonlyMap<number, number> = new Map();
   readonly #index: IndexStore;
@@ -133,13 +149,15 @@ export class Space {
     // On small disks, a batch of the repacker takes the index's room until its old blobs are released.
     const isIndexFull = await this.#indexSpace.isExhaustedAfter(isReclaimable ? totals.keptDiskBytes : 0);
     if (isIndexFull) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
-    const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
+    const withheldDiskBytes = this.#storage.storesInFullAs(storageClass) ? 0 : totals.sparseDiskBytes;
+    const diskBytes = totals.sparseDiskBytes - withheldDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
     const reclaimableBytes = isReclaimable
       ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass)
       : 0;
     const { usableBytes, usableFreeBytes } = capacity;
     return {
       ...capacity,
+      ...(withheldDiskBytes > 0 && { withheldBytes: this.userBytesOf(withheldDiskBytes, storageClass) }),
       availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)),
     };
   }
@@ -180,14 +198,17 @@ export class Space {
     return this.#sumOf((_, number) => storageClass === undefined || number === storageClass);
   }
 
-  #mayShareDisks(storageClass: number | undefined, { group: other }: { group: string }): boolean {
-    const group = storageClass === undefined ? '' : this.#classes.get(storageClass).group;
-    return group === '' || other === '' || group === other;
+  /** Returns true if two classes may have blobs on the same disks. Undefined stands for any class. */
+  mayShareDisks(one: number | undefined, other: number | undefined): boolean {
+    if (one === undefined || other === undefined) return true;
+    const { group } = this.#classes.get(one);
+    const { group: otherGroup } = this.#classes.get(other);
+    return group === '' || otherGroup === '' || group === otherGroup;
   }
 
   /** Returns the most user data of a class for which the repacker, and a release of the kept blobs, can make room. */
   async reclaimableOf(storageClass: number | undefined): Promise<{ sparseBytes: number; keptBytes: number }> {
-    const { sparseDiskBytes, keptDiskBytes } = await this.#sumOf((other) => this.#mayShareDisks(storageClass, other));
+    const { sparseDiskBytes, keptDiskBytes } = await this.#sumOf((_, other) => this.mayShareDisks(storageClass, other));
     return {
       sparseBytes: this.userBytesOf(sparseDiskBytes, storageClass),
       keptBytes: this.userBytesOf(keptDiskBytes, storageClass),
@@ -199,9 +220,7 @@ export class Space {
    * first.
    */
   async sparseClasses(storageClass?: number): Promise<number[]> {
-    const near = (await this.#totals()).filter(([number]) =>
-      this.#mayShareDisks(storageClass, this.#classes.get(number)),
-    );
+    const near = (await this.#totals()).filter(([number]) => this.mayShareDisks(storageClass, number));
     const sparse = near.filter(([, totals]) => totals.sparseDiskBytes > 0);
     return sparse.sort(([, a], [, b]) => b.sparseDiskBytes - a.sparseDiskBytes).map(([number]) => number);
   }
@@ -233,10 +252,44 @@ export class Space {
    * Gains some space for a caller that has found no room, in the cheapest way that has any. The caller repeats this
    * until it has room, and fails once the result is false (I18).
    * @param need without it, no data is moved
+   * @throws OperatingError EIO if the room exists, but a failure keeps it from being released
    */
   async reclaim(need?: Need): Promise<boolean> {
     if (await this.reclaimOwn(need)) return true;
-    return need !== undefined && this.#lacks(need) && this.#gainBy(this.othersReclaimer);
+    if (need === undefined) return false;
+    if (this.#lacks(need) && (await this.#gainBy(this.othersReclaimer))) return true;
+    await this.#checkRelease(need);
+    return false;
+  }
+
+  /**
+   * Works like `reclaim`, for a write that fails otherwise. Scheduled snapshots may give way to it, but not to work
+   * that can wait, such as a conversion (I21).
+   * @param fullBelowBytes with more room than this, the write does not fail because the pool is full
+   */
+  async reclaimForWrite(need: Need, fullBelowBytes = need.bytes): Promise<boolean> {
+    if (await this.reclaim(need)) return true;
+    const least = { ...need, bytes: Math.min(need.bytes, fullBelowBytes) };
+    return this.#lacks(least) && this.historyReclaimer(least);
+  }
+
+  /** Returns why kept blobs on the disks of a class cannot be released, if that is not a lack of space. */
+  async findReleaseFault(storageClass: number | undefined): Promise<OperatingError | undefined> {
+    const failure = this.releaseFailure();
+    if (failure === undefined || failure.code === 'ENOSPC') return undefined;
+    const { keptBytes } = await this.reclaimableOf(storageClass);
+    return keptBytes > 0 ? failure : undefined;
+  }
+
+  /** Throws if the caller lacks room only because a release has failed, which must not pass for a full pool (I18). */
+  async #checkRelease({ bytes, storageClass }: Need): Promise<void> {
+    const cause = await this.findReleaseFault(storageClass);
+    if (cause === undefined) return;
+    const { sparseBytes, keptBytes } = await this.reclaimableOf(storageClass);
+    const hasRoom = this.#knownFreeBytes(storageClass) >= bytes;
+    const wouldFit = this.blobRoomOf(storageClass) + sparseBytes + keptBytes >= bytes;
+    if (hasRoom || !wouldFit) return;
+    throw this.refusalOf(storageClass) ?? new UnfreedSpaceError(cause);
   }
 
   /** Works like `reclaim`, but asks no other partition. */
@@ -334,7 +387,8 @@ export class Space {
    */
   async makeIndexRoom(): Promise<boolean> {
     let hasGained = true;
-    while (hasGained && !this.indexHasRoom) hasGained = await this.reclaim({ bytes: 1, storageClass: undefined });
+    const need = { bytes: 1, storageClass: undefined };
+    while (hasGained && !this.indexHasRoom) hasGained = await this.reclaimForWrite(need);
     return this.indexHasRoom;
   }
 

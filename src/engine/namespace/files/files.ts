@@ -12,6 +12,8 @@ import { OPEN_FILES_MAX } from '../../../base/limits.js';
 import { NumberMap } from '../../../base/data/number-map.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
+import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import { UnfreedSpaceError } from '../content/space.js';
 import type { Committer } from '../write/commits.js';
 import { hasCustomerKey } from '../../../metadata/index/schema/object-rows.js';
 import { needsCustomerKey } from '../api/object-store.js';
@@ -19,6 +21,7 @@ import {
   isDirectory,
   isRegular,
   opensForWrite,
+  opensWriteOnly,
   staysUnnamed,
   truncatesOnOpen,
   privilegesLost,
@@ -27,6 +30,7 @@ import {
 import type { Attributes, Caller, Handle, Ino, NamespaceSettings, StaleFile } from '../api/namespace.js';
 import { attributesOf, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { STATFS_BLOCK_BYTES } from '../limits.js';
 import type { Reader, ReadResult } from '../read/reader.js';
 import type { WriteBack } from '../write/write-back.js';
 import type { LockedFiles } from './locked-files.js';
@@ -107,17 +111,22 @@ export class Files {
 
   #add(active: ActiveInode, flags: number): OpenFile {
     // O_TRUNC counts as a write in any access mode, because the kernel has checked write permission for it.
+    const writes = opensForWrite(flags) || truncatesOnOpen(flags);
+    const { writeBack } = this.#options;
+    const isQuotaFull = appends(flags) && !writeBack.fitsQuota(active, STATFS_BLOCK_BYTES);
+    const checksRoom = opensWriteOnly(flags) && (writeBack.full || isQuotaFull);
     this.#lastHandle++;
-    return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags), appends(flags));
+    return this.#put(active, this.#lastHandle, { writes, appends: appends(flags), checksRoom });
   }
 
-  #put(active: ActiveInode, handle: Handle, writes: boolean, isAppending: boolean): OpenFile {
+  #put(active: ActiveInode, handle: Handle, mode: Pick<OpenFile, 'writes' | 'appends' | 'checksRoom'>): OpenFile {
     const file: OpenFile = {
       handle,
       active,
       at: 0,
-      writes,
-      appends: isAppending,
+      writes: mode.writes,
+      appends: mode.appends,
+      checksRoom: mode.checksRoom,
       openerPid: undefined,
       error: undefined,
       reportedTo: 'none',
@@ -138,10 +147,10 @@ export class Files {
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
     this.checkCount();
     const room = opensForWrite(flags) ? this.#options.writeBack.room() : undefined;
-    // A full pool does not refuse the open: truncating a file and punching holes need a descriptor that is open for
-    // writing.
+    // A lack of room does not refuse the open, whatever its cause: truncating a file and punching holes need a
+    // descriptor that is open for writing.
     const checked = room?.catch((error: unknown) => {
-      if (!isErrno(error, 'ENOSPC')) throw error;
+      if (!isErrno(error, 'ENOSPC') && !(error instanceof UnfreedSpaceError)) throw error;
     });
     return when(checked, () => this.#openNow(ino, flags, caller));
   }
@@ -178,7 +187,7 @@ export class Files {
       try {
         await this.#options.activeInodes.attach(ino, (active) => {
           active.linkable ||= linkable && active.row.links === 0;
-          this.#put(active, handle, writes, true);
+          this.#put(active, handle, { writes, appends: true, checksRoom: false });
         });
       } catch (error) {
         if (!isErrno(error, 'ESTALE')) throw error;
@@ -368,12 +377,25 @@ export class Files {
 
   /**
    * Returns an inode's attributes, including uncommitted changes.
-   * @throws OperatingError ESTALE; a writer's unreported write error
+   * @throws OperatingError ESTALE; a writer's unreported write error; ENOSPC, EDQUOT
    */
   attributes(ino: Ino, handle?: Handle): Awaitable<Attributes> {
     if (handle !== undefined) this.#reportToWriter(ino, handle);
     const { activeInodes } = this.#options;
-    return when(activeInodes.row(ino), (row) => attributesOf(row, activeInodes.get(ino)));
+    const file = handle === undefined ? undefined : this.#files.get(handle);
+    const room = file?.checksRoom === true && file.active.ino === ino ? this.#checkRoom(file) : undefined;
+    return when(room, () => when(activeInodes.row(ino), (row) => attributesOf(row, activeInodes.get(ino))));
+  }
+
+  /**
+   * Refuses a write before the kernel has cached it, because a shell ignores errors from `close`. A file that is being
+   * replaced may need no room. The write's size is unknown, so an append needs a free block of its quotas.
+   */
+  async #checkRoom({ active, appends }: OpenFile): Promise<void> {
+    const { writeBack } = this.#options;
+    if (writeBack.isReplacing(active)) return;
+    if (appends) writeBack.checkQuota(active, STATFS_BLOCK_BYTES);
+    await writeBack.room(1, classOf(active.row));
   }
 
   /**

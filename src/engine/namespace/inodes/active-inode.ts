@@ -34,6 +34,11 @@ export interface OpenFile {
   readonly writes: boolean;
   /** True if it was opened with O_APPEND, or by an earlier daemon. */
   readonly appends: boolean;
+  /**
+   * True if it was opened write-only on a full pool, or for appending under a full quota. The `getattr` before each of
+   * its writes then checks for room.
+   */
+  readonly checksRoom: boolean;
   /** The thread that opened an existing file, if that is known. */
   openerPid: number | undefined;
   /**
@@ -103,6 +108,8 @@ export class ActiveInode {
   writesVersion = false;
   /** The row at the last `endVersion`. */
   endedVersion: InodeRow | undefined;
+  /** The number of handles that check for room. */
+  roomCheckers = 0;
   /** The number of failed write-backs. */
   poisons = 0;
   lastError: OperatingError | undefined;
@@ -130,6 +137,7 @@ export class ActiveInode {
     const handles = this.handles as OpenFile[];
     file.at = handles.length;
     if (file.writes) this.endVersion();
+    if (file.checksRoom) this.roomCheckers++;
     // Most files have one handle, and an array that grows by a push reserves room for sixteen more.
     if (file.at === 0) this.handles = [file];
     else handles.push(file);
@@ -138,6 +146,7 @@ export class ActiveInode {
   closed(file: OpenFile): void {
     const handles = this.handles as OpenFile[];
     if (file.writes && this.top === undefined) this.endVersion();
+    if (file.checksRoom) this.roomCheckers--;
     const last = must(handles.at(-1), 'it was open');
     handles.pop();
     if (last === file) return;
@@ -269,7 +278,7 @@ export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
     mtime: seen.mtime,
     ctime: seen.ctime,
     btime: row.btime,
-    fleeting: active !== undefined && (active.hasUninformedWriter || active.hasLockedWriter),
+    fleeting: active !== undefined && (active.hasUninformedWriter || active.hasLockedWriter || active.roomCheckers > 0),
     chattrFlags: row.flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY),
   };
 }

@@ -12,10 +12,11 @@ import { assert, must } from '../../../base/assert.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import type { Location } from '../../../base/data/location.js';
-import { OperatingError } from '../../../base/errors.js';
+import { isErrno, OperatingError } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { parseExtentKey } from '../../../metadata/index/schema/tables.js';
 import { putExtentRow } from '../content/extent-rows.js';
+import { mayMoveData, WeakerCopy } from '../content/replacement-rule.js';
 import { bytesOfSpans, type Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import { REPACK_PASSES_MAX } from '../limits.js';
@@ -32,12 +33,6 @@ export interface RewriterOptions extends Pick<
   readonly meter: Meter;
   /** Buffers of the size of a blob. */
   readonly windows: BufferPool;
-}
-
-export class LackingShards extends OperatingError {
-  constructor() {
-    super('EIO', 'a disk went offline, so new blobs would lack shards');
-  }
 }
 
 /** The extents of one old blob that move together. */
@@ -113,8 +108,6 @@ export interface RewriteOptions {
    * Such a blob is compressed even if its class no longer is, because it could otherwise be larger than the old ones.
    */
   readonly compresses?: boolean;
-  /** Accepts a new blob that lacks the shards of offline disks. */
-  readonly mayLack?: boolean;
   /** The sources have all users of their blobs, and the extents that replace those meanwhile are to move too. */
   readonly emptiesSources?: boolean;
 }
@@ -124,7 +117,7 @@ export class BlobRewriter {
 
   /**
    * @param sources together they must fit in a blob
-   * @throws OperatingError if the blob cannot be stored with all of its shards; nothing has changed then
+   * @throws OperatingError if the blob cannot be stored; WeakerCopy
    */
   async rewrite(sources: readonly Source[], storageClass: number, options: RewriteOptions = {}): Promise<Rewritten> {
     const { windows } = this.options;
@@ -133,6 +126,9 @@ export class BlobRewriter {
       const { copies, ...read } = await this.#readAll(sources, content);
       if (read.blobBytes === 0) return { ...read, extentBytes: 0, diskBytes: 0 };
       const moveAll = async (location: Location): Promise<Rewritten> => {
+        for (const { source } of copies) {
+          if (!(await mayMoveData(this.options, source.blob, [location.blob]))) throw new WeakerCopy();
+        }
         const extentBytes = await this.#moveAll(location.blob, copies, options);
         return { ...read, extentBytes, diskBytes: diskBytesOf(location, location.bytes) };
       };
@@ -168,7 +164,7 @@ export class BlobRewriter {
     parts: readonly Buffer[],
     storageClass: number,
     work: (location: Location) => Promise<T>,
-    { usesReserve = false, mayLack = false, compresses = false }: RewriteOptions = {},
+    { usesReserve = false, compresses = false }: RewriteOptions = {},
   ): Promise<T> {
     const { metadataStore, writer, epoch, clock, newWriteBackId } = this.options;
     const stored = usesReserve
@@ -177,13 +173,14 @@ export class BlobRewriter {
     const { blob } = stored.location;
     const writeBackId = newWriteBackId();
     try {
-      if (stored.missing.length > 0 && !mayLack) throw new LackingShards();
       await metadataStore.change((change) => stageBlob(change, writeBackId, epoch, 0, blob));
     } catch (error) {
       await writer.abandon(stored);
       throw error;
     }
     try {
+      // A disk that fails before the sync may cost the blob a shard, which must be known before any data moves.
+      await metadataStore.index.durable();
       return await work(stored.location);
     } finally {
       await abortWriteBack(metadataStore, writeBackId, clock);
@@ -191,7 +188,7 @@ export class BlobRewriter {
   }
 
   /**
-   * Replaces the extents whose rows have not changed, and returns their length.
+   * Replaces the extents whose rows have not changed and whose new blobs are safe enough, and returns their length.
    * @param allows is asked in the transaction of each step
    */
   async move(moved: readonly Moved[], allows?: (step: readonly Moved[]) => Promise<boolean>): Promise<number> {
@@ -233,7 +230,7 @@ export class BlobRewriter {
 
   /**
    * Joins the spans at the start of `out`. Returns false if the blob is gone. One read is cheaper than many, even with
-   * the gaps.
+   * the gaps, but only the spans must be readable.
    */
   async #read({ blob, spans, bytes }: Source, out: Buffer): Promise<boolean> {
     const { metadataStore, storage, pins, windows } = this.options;
@@ -246,7 +243,12 @@ export class BlobRewriter {
       const location = await locationOf(metadataStore, blob);
       if (location === undefined) return false;
       const data = to - from <= window.length ? window.subarray(0, to - from) : Buffer.allocUnsafeSlow(to - from);
-      await metadataStore.locations.read(storage, location, from, data);
+      const read = ({ start, end }: Span): Promise<void> =>
+        metadataStore.locations.read(storage, location, start, data.subarray(start - from, end - from));
+      await read({ start: from, end: to }).catch(async (thrown: unknown) => {
+        if (spans.length === 1 || !isErrno(thrown, 'EIO')) throw thrown;
+        for (const span of spans) await read(span);
+      });
       let at = 0;
       for (const { start, end } of spans) at += data.copy(out, at, start - from, end - from);
       return true;
@@ -264,7 +266,8 @@ export class BlobRewriter {
       const { key, value, ino, extent } = user;
       if ((await change.get(key))?.equals(value) !== true) continue;
       const content = parseExtentKey(key);
-      await this.options.kept.leave(change, content, extent);
+      const targets = extents.map(({ blob }) => blob);
+      if (!(await this.options.kept.leave(change, content, extent, targets))) continue;
       for (const part of extents) putExtentRow(change, content, part);
       change.onCommit(() => {
         const active = this.options.activeInodes.get(ino);

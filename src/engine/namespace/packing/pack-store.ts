@@ -3,7 +3,7 @@
  * replace each extent whose row has not changed with its range of the blob; adjacent extents of a file become one.
  * Finally the staging reference is dropped, which frees the blob if no extent was replaced.
  *
- * Unless the caller allows it, a blob that lacks shards is dropped, so moved data is never less protected than before.
+ * A blob that lacks shards is dropped, so moved data is never less protected than before (I21).
  * File contents and sizes never change, and a crash at any point loses and strands nothing.
  */
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
@@ -41,11 +41,6 @@ export function packedRow({ key, value }: Row, data: Buffer, blobOffset: number,
   return { key, data, blobOffset, same, ...(from !== undefined && { from }) };
 }
 
-export interface PackOptions {
-  readonly settled?: () => Promise<void>;
-  readonly mayLack?: boolean;
-}
-
 /** An extent of the new blob. It grows while the next data in the blob is also next in the file. */
 interface Piece {
   readonly ino: number;
@@ -73,15 +68,14 @@ export class PackStore {
   /**
    * @param extents in order; their `blobOffset` values must cover the blob without gaps
    * @param settled called when all extents are replaced, before the staging reference is dropped
-   * @param mayLack accepts a blob that lacks shards
    * @returns false if a blob lacked shards; its extents have not changed then
    */
-  async store(extents: readonly Packed[], options: PackOptions = {}): Promise<boolean> {
-    if (!this.#options.metadataStore.classes.areUsed) return this.#store(extents, 0, options);
+  async store(extents: readonly Packed[], settled?: () => Promise<void>): Promise<boolean> {
+    if (!this.#options.metadataStore.classes.areUsed) return this.#store(extents, 0, settled);
     for (const [storageClass, own] of await this.#byClass(extents)) {
-      if (!(await this.#store(own, storageClass, { mayLack: options.mayLack === true }))) return false;
+      if (!(await this.#store(own, storageClass))) return false;
     }
-    await options.settled?.();
+    await settled?.();
     return true;
   }
 
@@ -103,14 +97,10 @@ export class PackStore {
     return packs;
   }
 
-  async #store(
-    extents: readonly Packed[],
-    storageClass: number,
-    { settled, mayLack = false }: PackOptions,
-  ): Promise<boolean> {
+  async #store(extents: readonly Packed[], storageClass: number, settled?: () => Promise<void>): Promise<boolean> {
     const { metadataStore, writer, epoch, clock } = this.#options;
     const stored = await this.#gather(extents, storageClass);
-    if (!mayLack && stored.missing.length > 0) {
+    if (stored.missing.length > 0) {
       await writer.abandon(stored);
       return false;
     }
@@ -124,6 +114,9 @@ export class PackStore {
       await writer.abandon(stored);
       throw error;
     }
+    // A disk that fails before the sync may cost the blob a shard, which must be known before data leaves another blob.
+    if (extents.some(({ from }) => from !== undefined)) await metadataStore.index.durable();
+
     let end: Piece | undefined;
     for (let at = 0; at < extents.length; at += CHANGE_STEP_ROWS) {
       const step = extents.slice(at, at + CHANGE_STEP_ROWS);
@@ -177,7 +170,7 @@ export class PackStore {
       if (!(typeof still === 'boolean' ? still : await still)) continue;
       const { ino, generation, offset } = parseExtentKey(key);
       if (from === undefined) countInline(change, data.length, -1);
-      else await this.#options.kept.leave(change, { ino, generation }, from);
+      else if (!(await this.#options.kept.leave(change, { ino, generation }, from, [blob]))) continue;
       if (piece !== undefined && follows(piece, { ino, generation, offset, blobOffset })) {
         change.delete(key);
         piece = { ...piece, bytes: piece.bytes + data.length };

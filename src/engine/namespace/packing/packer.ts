@@ -8,7 +8,7 @@
  * defragmenter and the repacker run.
  *
  * While disks are offline, small data stays in the index: every voter has a copy, which protects it better than a blob
- * that lacks shards.
+ * that lacks shards. `BlobWriter.inlineBytesMax` bounds that data.
  */
 import { BACKGROUND_INTERVAL_MS, INDEX_WAITERS_MAX } from '../../../base/limits.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
@@ -27,7 +27,6 @@ import {
   PACK_BYTES_MAX,
   PACK_EXTENTS_MAX,
   PACK_IDLE_MS,
-  PACK_LACKING_BYTES_MIN,
   PACK_WAITING_BYTES_MIN,
   PACKS_AT_A_TIME_MAX,
   REPACK_BUSY_INTERVAL_MS,
@@ -130,7 +129,10 @@ export class Packer {
     const bytesMin = this.#isIdle ? this.#options.storage.smallBytesMax : this.#packBytesMax;
     if (this.#fresh.bytes >= bytesMin) {
       await this.#alone(() => this.#packWaiting(bytesMin));
-    } else if (this.#waitingBytes >= (this.#isIdle ? 1 : PACK_WAITING_BYTES_MIN) && !this.#waitsForDisks) {
+    } else if (
+      this.#waitingBytes >= (this.#isIdle ? 1 : PACK_WAITING_BYTES_MIN) &&
+      this.#options.storage.storesInFull
+    ) {
       await this.packAll();
     } else if (this.#repackDue()) {
       this.#repacking.run();
@@ -167,11 +169,6 @@ export class Packer {
     });
     this.#options.tasks.track(running);
     return running;
-  }
-
-  /** True while disks are offline and not too much data waits. */
-  get #waitsForDisks(): boolean {
-    return !this.#options.storage.storesInFull && this.#waitingBytes < PACK_LACKING_BYTES_MIN;
   }
 
   /** Packs from memory while at least `bytesMin` wait there. What cannot be packed now is left to the queue. */
@@ -223,20 +220,20 @@ export class Packer {
 
   async #packAll(): Promise<void> {
     const { storage } = this.#options;
-    // While disks are offline, only the queue is used.
-    if (!storage.storesInFull) this.#waitingBytes += this.#fresh.clear();
-    if (this.#waitsForDisks) return;
-    const mayLack = !storage.storesInFull;
+    if (!storage.storesInFull) {
+      this.#waitingBytes += this.#fresh.clear();
+      return;
+    }
     this.#waitingBytes = 0;
     await this.#packWaiting(storage.smallBytesMax);
-    await this.#packFiles(mayLack);
+    await this.#packFiles();
     if (!this.#options.metadataStore.features.has('snapshots')) return;
-    if (!(await this.#savedQueue.packAll((extents) => this.#packs.store(extents, { mayLack })))) {
+    if (!(await this.#savedQueue.packAll((extents) => this.#packs.store(extents)))) {
       this.#waitingBytes ||= 1;
     }
   }
 
-  async #packFiles(mayLack: boolean): Promise<void> {
+  async #packFiles(): Promise<void> {
     const { storage } = this.#options;
     let from: Buffer | undefined;
     for (let packs = 0; !this.#stopped; packs++) {
@@ -248,7 +245,7 @@ export class Packer {
       const pack = await this.#queue.collect(from, this.#packBytesMax);
       const worthIt = pack.bytes >= storage.smallBytesMax;
       if (worthIt) {
-        if (!(await this.#storeFound(pack, mayLack))) return;
+        if (!(await this.#storeFound(pack))) return;
       } else if (pack.extents.length === 0) {
         await this.#queue.remove(pack.files);
       }
@@ -272,10 +269,10 @@ export class Packer {
   }
 
   /** Returns false if disks went offline. */
-  async #storeFound({ extents, files, bytes }: Pack, mayLack: boolean): Promise<boolean> {
+  async #storeFound({ extents, files, bytes }: Pack): Promise<boolean> {
     let stored = false;
     try {
-      stored = await this.#packs.store(extents, { mayLack, settled: () => this.#queue.remove(files) });
+      stored = await this.#packs.store(extents, () => this.#queue.remove(files));
     } finally {
       if (!stored) this.#queue.putBack(extents);
     }

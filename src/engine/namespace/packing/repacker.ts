@@ -9,11 +9,15 @@
  * - A write that has found no room waits for a batch.
  * - The operator runs `compact`.
  *
+ * While disks are offline and new blobs lack shards, it takes only the blobs that lack as many (I21).
+ *
  * New blobs may use the reserve of the disks, which users cannot fill, so the repacker works in a full pool.
  */
 import { Mutex } from '../../../base/async/mutex.js';
+import type { Location } from '../../../base/data/location.js';
 import { asOperatingError, isErrno } from '../../../base/errors.js';
 import type { Task } from '../../../base/tasks/task.js';
+import { WeakerCopy } from '../content/replacement-rule.js';
 import type { Need } from '../content/space.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import {
@@ -27,7 +31,8 @@ import {
   SHARED_MEASURE_INTERVAL_MS,
   SHARED_MEASURE_URGENT_MS,
 } from '../limits.js';
-import { BlobRewriter, LackingShards, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
+import { BlobRewriter, sourceOf, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
+import type { BlobUser } from './blob-users.js';
 import { type Group, SparseBlobs } from './sparse-blobs.js';
 
 export interface RepackerOptions extends RewriterOptions, Pick<CoreDependencies, 'space' | 'tasks' | 'stopped'> {}
@@ -51,11 +56,7 @@ class Run {
   /** Why sparse blobs were left as they are. */
   readonly obstacles = new Set<string>();
 
-  /** @param mayLack accepts new blobs that lack the shards of offline disks */
-  constructor(
-    readonly rankEnd = REPACK_RANKS,
-    readonly mayLack = false,
-  ) {}
+  constructor(readonly rankEnd = REPACK_RANKS) {}
 }
 
 export class Repacker {
@@ -150,6 +151,18 @@ export class Repacker {
     return { blobs: run.blobs, obstacles: [...run.obstacles] };
   }
 
+  /**
+   * Moves these extents of a blob into a new one, and returns whether any has moved.
+   * @throws OperatingError
+   */
+  moveOut({ blob, storageClass }: Location, users: readonly BlobUser[]): Promise<boolean> {
+    const { number } = this.#options.metadataStore.classes.get(storageClass);
+    return this.#rewriting.enqueue(async () => {
+      const { extentBytes } = await this.#rewriter.rewrite([sourceOf(blob, users)], number);
+      return extentBytes > 0;
+    });
+  }
+
   async #countUnreadable(): Promise<void> {
     this.#countedMs = this.#options.clock.monotonicMs();
     this.#options.space.unreadableDiskBytes = await this.#sparse.unreadableDiskBytes();
@@ -219,8 +232,7 @@ export class Repacker {
   async #runBatch(need: Need): Promise<boolean> {
     const { space, stopped } = this.#options;
     const missingBytes = (): number => need.bytes - space.blobRoomOf(need.storageClass);
-    // A write to a pool with offline disks gets fewer shards too, and heal adds them to both.
-    const run = new Run(REPACK_RANKS, true);
+    const run = new Run();
     const wantsMore = (): boolean => missingBytes() > 0 && (run.blobs === 0 || !this.#isBatchComplete);
     const repack = async (): Promise<void> => {
       const { sparseBytes, keptBytes } = await space.reclaimableOf(need.storageClass);
@@ -286,15 +298,21 @@ export class Repacker {
    * groups.
    */
   async #repackNext(run: Run, storageClass: number): Promise<Gain | undefined> {
-    const { storage, stopped } = this.#options;
+    const { storage, space, stopped } = this.#options;
     let bytesMax = Infinity;
     while (!stopped()) {
+      // A repack takes room until its old blobs are released, and the log needs what is left of the reserve.
+      const fault = await space.findReleaseFault(storageClass);
+      if (fault !== undefined && !(await this.#release())) {
+        run.obstacles.add(`old blobs cannot be released: ${fault.message}`);
+        return undefined;
+      }
       const { group, outcome } = await this.#rewriting.enqueue(async () => {
         const next = await this.#sparse.next({ storageClass, rankEnd: run.rankEnd, bytesMax });
-        const lacksDisks = next !== undefined && !run.mayLack && !storage.storesInFullAs(storageClass);
-        return { group: next, outcome: lacksDisks ? ('offline' as const) : next && (await this.#rewrite(run, next)) };
+        return { group: next, outcome: next && (await this.#rewrite(run, next)) };
       });
-      if (outcome === 'offline') run.obstacles.add('disks are offline, so new blobs would lack shards');
+      const leavesBlobs = outcome === 'offline' || (group === undefined && !storage.storesInFullAs(storageClass));
+      if (leavesBlobs) run.obstacles.add('disks are offline, so new blobs would lack shards');
       if (group === undefined && bytesMax < Infinity) {
         run.obstacles.add('the disks have no room for the data that is still in use');
       }
@@ -312,13 +330,13 @@ export class Repacker {
   ): Promise<Gain | 'full' | 'offline'> {
     const { meter, clock, metadataStore } = this.#options;
     const startMs = clock.monotonicMs();
-    const options = { usesReserve: true, mayLack: run.mayLack, emptiesSources: true, compresses: isCompressed };
+    const options = { usesReserve: true, emptiesSources: true, compresses: isCompressed };
     let rewritten: Rewritten;
     try {
       rewritten = await this.#rewriter.rewrite(sources, metadataStore.classes.get(storageClass).number, options);
     } catch (thrown) {
       if (isErrno(thrown, 'ENOSPC')) return 'full';
-      if (thrown instanceof LackingShards) return 'offline';
+      if (thrown instanceof WeakerCopy) return 'offline';
       throw asOperatingError(thrown);
     }
     const { unreadable, unreadableBlobs, blobBytes, diskBytes } = rewritten;

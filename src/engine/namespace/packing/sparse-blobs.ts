@@ -8,7 +8,10 @@ import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import { isUndecided, restoredEpoch, unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
 import { type BlobUsage, parseSparseBlobKey, sparseBlobKey } from '../../../metadata/index/schema/usage-rows.js';
+import { parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import { survivesAsMuch } from '../../../data/storage/api/protection.js';
 import { ownUsesOf } from '../content/kept-blobs.js';
+import { readProtection } from '../content/replacement-rule.js';
 import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_EXTENTS_MAX, REPACK_EXAMINED_MAX, REPACK_RANKS, REPACK_RETRY_MS } from '../limits.js';
 import { diskBytesOf, rankOf, repackedBytesMin, storedBytesOf } from '../transactions/blob-usage.js';
@@ -141,7 +144,7 @@ export class SparseBlobs {
     const { index } = metadataStore;
     const undecidedEpoch = (await isUndecided(index)) ? await restoredEpoch(index) : 0;
     const firstEpoch = Math.max(1, undecidedEpoch, await unverifiedLoansEpoch(index));
-    const firstBlob = makeBlobId(Math.min(firstEpoch, EPOCH_MAX), 0);
+    const firstBlob = Math.max(makeBlobId(Math.min(firstEpoch, EPOCH_MAX), 0), await this.#firstMovable(storageClass));
     const end = sparseBlobKey({ storageClass, rank: rankEnd, blob: 0 });
     let start = sparseBlobKey({ storageClass, rank: 0, blob: firstBlob });
     for (;;) {
@@ -161,9 +164,20 @@ export class SparseBlobs {
     }
   }
 
-  /** Returns undefined unless moving the blob's extents would free it. @throws DecodeError */
-  async #candidateOf(blob: BlobId, { rankEnd, bytesMax }: Choice): Promise<Candidate | undefined> {
-    const { metadataStore, meter, clock } = this.options;
+  /** While new blobs lack shards, only endangered ones may move, so the search skips all that are older than those. */
+  async #firstMovable(storageClass: number): Promise<BlobId> {
+    const { metadataStore, storage } = this.options;
+    if (storage.storesInFullAs(storageClass)) return 0;
+    const [row] = await metadataStore.index.scan(tableRange(TABLES.endangered, 1));
+    if (row === undefined) return storage.nextBlob;
+    return metadataStore.unlessDamaged('an endangered blob', () => parseBlobKey(row.key)) ?? 0;
+  }
+
+  /** Returns undefined unless the blob's extents may move, and that would free it. @throws DecodeError */
+  async #candidateOf(blob: BlobId, { storageClass, rankEnd, bytesMax }: Choice): Promise<Candidate | undefined> {
+    const { metadataStore, storage, meter, clock } = this.options;
+    const protection = await readProtection(this.options, blob);
+    if (!survivesAsMuch(storage.protectionOfNewBlob(storageClass), protection)) return undefined;
     await meter.measureIfOutdated(blob);
     return metadataStore.exclusively(async () => {
       const usage = await usageOf(metadataStore.index, blob);

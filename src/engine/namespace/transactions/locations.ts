@@ -164,14 +164,15 @@ export class Locations {
    * not know of each other, and may have chosen the same disk or too many disks of one zone. It also refuses if a
    * failed sync has already moved one of the new shards: no row named that shard yet, so `swap` has queued its next
    * place for the collector.
+   * @param damaged new places that are to be recorded as bad
    * @returns false if the blob changed or has no references; the caller may then free the new shards
    */
-  async move(old: Location, now: Location): Promise<boolean> {
+  async move(old: Location, now: Location, damaged: readonly number[] = []): Promise<boolean> {
     const haveStayed = (fresh: Location): boolean => samePlaces(this.#current(fresh), fresh);
     // Shards that were copied before the blob gained its digests were not compared with them.
     const isCurrent = (row: Location): boolean =>
       samePlaces(row, old) && (row.digests === undefined || old.digests !== undefined);
-    return this.#swap(old, now, (row) => isCurrent(row) && haveStayed(replacedShards(now, old)));
+    return this.#swap(old, now, (row) => isCurrent(row) && haveStayed(replacedShards(now, old)), damaged);
   }
 
   /**
@@ -186,7 +187,12 @@ export class Locations {
   }
 
   /** @param takes decides whether the change may be applied to the blob's current row */
-  async #swap(old: Location, now: Location, takes: (row: Location) => boolean): Promise<boolean> {
+  async #swap(
+    old: Location,
+    now: Location,
+    takes: (row: Location) => boolean,
+    damaged: readonly number[] = [],
+  ): Promise<boolean> {
     const { blob } = old;
     const fresh = replacedShards(now, old);
     const merge = (row: Location): Location => {
@@ -219,7 +225,7 @@ export class Locations {
       const still = recorded.filter((shard) =>
         samePlace(before.shards[shard] ?? MISSING, after.shards[shard] ?? MISSING),
       );
-      const missing = [...new Set([...endangeredShards(after), ...still])].sort((a, b) => a - b);
+      const missing = [...new Set([...endangeredShards(after), ...still, ...damaged])].sort((a, b) => a - b);
       tx.put(blobKey(blob), encodeLocationRow(encodeLocation(after)));
       if (missing.length > 0) tx.put(endangeredKey(blob), encodeEndangered(missing));
       else tx.delete(endangeredKey(blob));

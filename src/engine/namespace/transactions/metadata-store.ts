@@ -22,6 +22,7 @@ import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
 import { type DirentRow, decodeDirent } from '../../../metadata/index/schema/dirent-row.js';
 import { type InodeRow, decodeInode } from '../../../metadata/index/schema/inode-row.js';
 import { featuresOf, restoredEpoch } from '../../../metadata/index/schema/pool-rows.js';
+import type { SnapshotRow } from '../../../metadata/index/schema/snapshot-rows.js';
 import { loadTable } from '../../../metadata/index/schema/table-rows.js';
 import { countersKey, direntKey, inodeKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import type { Decoded, TableName } from '../../../metadata/index/schema/traits.js';
@@ -187,8 +188,14 @@ export class MetadataStore {
    * A rollback also spares a bucket that has gained keys from another partition since its snapshot, which would all
    * count as newer.
    */
-  isSparedByRollback(directory: number, snapshot: number): boolean {
-    return this.isReadOnlyTree(directory) || snapshot < (this.splitBuckets.arrivals.get(directory) ?? 0);
+  isSparedByRollback(directory: number, snapshot: SnapshotRow): boolean {
+    if (this.isReadOnlyTree(directory) || this.isExcluded(directory, snapshot)) return true;
+    return snapshot.id < (this.splitBuckets.arrivals.get(directory) ?? 0);
+  }
+
+  /** Returns true if a directory is excluded from snapshots now, or was when this one was taken. */
+  isExcluded(directory: number, snapshot: SnapshotRow): boolean {
+    return this.snapshots.marked.has(directory) || snapshot.excluded?.includes(directory) === true;
   }
 
   get hasOutbox(): boolean {

@@ -2,16 +2,15 @@
  * The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save
  * what they replace.
  */
-import { Buffer } from 'node:buffer';
-import { LRUCache } from 'lru-cache';
+import type { Buffer } from 'node:buffer';
 import { partitionPoint } from '../../../base/data/sorted.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { attempt } from '../../../base/data/bytes.js';
-import type { IndexStore, Row } from '../../../metadata/index/api/index-store.js';
+import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import { pages } from '../../../metadata/index/kv/pages.js';
-import { decodeInode, type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import { decodePurge, excludedDirectories, type PurgeRow } from '../../../metadata/index/schema/purge-rows.js';
 import {
-  decodeSavedRow,
   decodeSnapshot,
   decodeSnapshotTotals,
   parseChangeKey,
@@ -20,26 +19,28 @@ import {
   snapshotTotalsKey,
   type SnapshotRow,
   type SnapshotTotals,
-  parseSavedRowKey,
   SNAPSHOT_SLOTS,
 } from '../../../metadata/index/schema/snapshot-rows.js';
-import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import { parseNumberKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
 import { holdsRow } from '../../../metadata/index/schema/traits.js';
-import { versionLinkKey } from '../../../metadata/index/schema/version-rows.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
-import { VIEWED_CONTENTS_MAX, FILE_BYTES_MAX } from '../limits.js';
-
-/** A snapshot that shows a content, and the size that the file has in it. */
-export interface Viewer {
-  readonly id: number;
-  readonly size: number;
-}
+import { SnapshotViewers, type Viewer } from './snapshot-viewers.js';
+import { Timeline } from './timeline.js';
 
 export class SnapshotSet {
   /** In order of their ids. */
   live: readonly SnapshotRow[] = [];
   /** The snapshots whose saved rows and ranges are still being released, in the same order. */
   deleted: readonly SnapshotRow[] = [];
+  /**
+   * The ids of the snapshots that may have saved ranges of files which they do not show: deleted ones, and those of a
+   * purge that has not completed.
+   */
+  releasing: readonly number[] = [];
+  /** In order of their ids. */
+  purges: readonly PurgeRow[] = [];
+  /** The directories whose contents new snapshots leave out. Some may have been deleted. */
+  marked: ReadonlySet<number> = new Set();
   /** The id of the last live snapshot, or 0. No snapshot has an inode with this number or a higher one. */
   newestId = 0;
   totals: SnapshotTotals = { lastSlot: 0, savedBytes: 0 };
@@ -56,8 +57,7 @@ export class SnapshotSet {
   #firstFullId = Infinity;
   /** Nothing is saved under a higher id. Rows may stay under the id of a snapshot that is gone. */
   #highestId = 0;
-  /** These stay true until the set of snapshots changes. */
-  readonly #viewers = new LRUCache<string, readonly Viewer[]>({ max: VIEWED_CONTENTS_MAX });
+  #viewers: SnapshotViewers | undefined;
 
   constructor(private readonly index: Pick<IndexStore, 'get' | 'scan'>) {}
 
@@ -77,6 +77,13 @@ export class SnapshotSet {
     const [last] = await this.index.scan({ ...tableRange(TABLES.change, 1), reverse: true });
     if (last !== undefined) this.#highestId = attempt(() => parseChangeKey(last.key).id) ?? Infinity;
     this.#replaceAll(all);
+    for await (const rows of pages(this.index, tableRange(TABLES.purge, CHANGE_STEP_ROWS))) {
+      for (const row of rows) {
+        const purge = attempt(() => decodePurge(row)) ?? attempt(() => this.unknownPurge(parseNumberKey(row.key)));
+        if (purge !== undefined) this.setPurge(purge.id, purge);
+      }
+    }
+    this.marked = new Set(await excludedDirectories(this.index));
     const value = await this.index.get(snapshotTotalsKey());
     if (value !== undefined) this.totals = decoded(() => decodeSnapshotTotals(value)) ?? this.totals;
     return damage;
@@ -95,7 +102,44 @@ export class SnapshotSet {
     this.newestId = this.live.at(-1)?.id ?? 0;
     this.#highestId = Math.max(this.#highestId, all.at(-1)?.id ?? 0);
     this.#firstFullId = this.live.find(({ full }) => full)?.id ?? Infinity;
-    this.#viewers.clear();
+    this.#findReleasing();
+    this.forgetViewers();
+  }
+
+  /** Records a committed row of a purge; undefined removes it. */
+  setPurge(id: number, row: PurgeRow | undefined): void {
+    const others = this.purges.filter((each) => each.id !== id);
+    this.purges = row === undefined ? others : [...others, row].sort((a, b) => a.id - b.id);
+    this.#findReleasing();
+  }
+
+  get runningPurge(): PurgeRow | undefined {
+    return this.purges.find(({ phase }) => phase === 'running');
+  }
+
+  /** Returns the purges that have changed a snapshot, or are changing it. */
+  purgesOf(id: number): PurgeRow[] {
+    return this.purges.filter(({ snapshots }) => snapshots.includes(id));
+  }
+
+  /**
+   * Stands for a purge whose row is damaged. It may have changed any older snapshot, and runs once more to release
+   * their data.
+   */
+  unknownPurge(id: number): PurgeRow {
+    const snapshots = this.live.map((each) => each.id).filter((each) => each < id);
+    return { id, phase: 'running', atSeconds: 0, path: [], snapshots, directories: [] };
+  }
+
+  #findReleasing(): void {
+    const purged = this.purges.flatMap(({ phase, snapshots }) => (phase === 'done' ? [] : snapshots));
+    const ids = new Set([...this.deleted.map(({ id }) => id), ...purged]);
+    this.releasing = [...ids].sort((a, b) => a - b);
+  }
+
+  /** Follows each commit that changes what a snapshot shows. */
+  forgetViewers(): void {
+    this.#viewers = undefined;
   }
 
   /** Returns true if a row must be kept for the live snapshot `id`. For the id 0, none must. */
@@ -140,65 +184,11 @@ export class SnapshotSet {
     return this.live.find((each) => each.id > id)?.id ?? Infinity;
   }
 
-  /**
-   * Returns the snapshots for which bytes of a content are saved, newest first. A byte belongs to the newest snapshot
-   * that shows it, so each snapshot in the list has a larger size than the one before it. The caller holds the lock of
-   * the `MetadataStore`.
-   * @param below only snapshots with lower ids count
-   */
-  async viewersOf(
-    { ino, generation }: Pick<InodeRow, 'ino' | 'generation'>,
-    below = Infinity,
-  ): Promise<readonly Viewer[]> {
-    const name = `${ino}/${generation}/${below}`;
-    const known = this.#viewers.get(name);
-    if (known !== undefined) return known;
-    const key = inodeKey(ino);
-    const states: { id: number; value: Buffer | undefined }[] = [];
-    for await (const rows of pages(this.index, savedRowRange(key, 0, CHANGE_STEP_ROWS))) {
-      states.push(...rows.map(savedInode));
-    }
-    states.push({ id: Infinity, value: await this.index.get(key) });
-    const viewers: Viewer[] = [];
-    for (const [at, { id: last, value }] of [...states.entries()].reverse()) {
-      // Each state is that of the snapshots after the previous state's id, up to its own.
-      const id = this.upTo(Math.min(last, below - 1));
-      if (value === undefined || id <= Math.max(ino, states[at - 1]?.id ?? 0)) continue;
-      const size = await sizeShown(ino, generation, value, () => this.#isVersion(ino, id));
-      if (size > (viewers.at(-1)?.size ?? 0)) viewers.push({ id, size });
-    }
-    this.#viewers.set(name, viewers);
-    return viewers;
+  /** See `SnapshotViewers.of`. The caller holds the lock of the `MetadataStore`. */
+  viewersOf(content: Pick<InodeRow, 'ino' | 'generation'>, below = Infinity): Promise<readonly Viewer[]> {
+    this.#viewers ??= new SnapshotViewers(new Timeline(this.index, this.live));
+    return this.#viewers.of(content, below);
   }
-
-  /** Returns true if the snapshot holds the inode as an older version. The other hidden inodes are parts of uploads. */
-  async #isVersion(ino: number, id: number): Promise<boolean> {
-    const key = versionLinkKey(ino);
-    if (!this.holds(id, key)) return false;
-    const [saved] = await this.index.scan(savedRowRange(key, id, 1));
-    return (saved === undefined ? await this.index.get(key) : decodeSavedRow(saved).value) !== undefined;
-  }
-}
-
-/** A damaged row gets a value that is no inode. */
-function savedInode(row: Row): { id: number; value: Buffer | undefined } {
-  return attempt(() => decodeSavedRow(row)) ?? { id: parseSavedRowKey(row.key).id, value: Buffer.alloc(0) };
-}
-
-/**
- * Returns how much of a content an inode row shows. A damaged row may show all, and must not keep the file from being
- * changed.
- */
-async function sizeShown(
-  ino: number,
-  generation: number,
-  value: Buffer,
-  isVersion: () => Promise<boolean>,
-): Promise<number> {
-  const row = attempt(() => decodeInode(ino, value));
-  const isShown = row && row.links > 0 && row.generation === generation && (hasName(row) || (await attempt(isVersion)));
-  if (row === undefined || isShown === undefined) return FILE_BYTES_MAX;
-  return isShown ? row.size : 0;
 }
 
 /** Stands for a snapshot whose row is damaged or lost. */

@@ -4,7 +4,7 @@
  * system itself must refuse.
  */
 import { Buffer } from 'node:buffer';
-import { repeat, when, type Awaitable } from '../../../base/async/awaitable.js';
+import { each, repeat, when, type Awaitable } from '../../../base/async/awaitable.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -32,6 +32,7 @@ import {
 } from '../../../metadata/index/schema/tables.js';
 import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
+import { LockError, lockOf } from '../api/locks.js';
 import { emptyInode } from '../inodes/inode-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -105,6 +106,21 @@ export function checkEmpty(change: MetadataTransaction, ino: Ino): Awaitable<voi
   return when(change.scan(direntRange(ino, 1)), (entries) => {
     if (entries.length > 0) refuse('ENOTEMPTY', 'directory is not empty');
   });
+}
+
+/**
+ * Refuses to take a name from, or out of, any of these directories if it is immutable or append-only. The lock guard
+ * would refuse that too, but only after the other checks, and Linux reports EPERM before ENOTEMPTY.
+ * @throws LockError
+ */
+export function checkNotProtected(change: MetadataTransaction, directories: readonly Ino[]): Awaitable<void> {
+  return each(directories, (ino) =>
+    when(directory(change, ino), (row) => {
+      const { immutable, appendOnly } = lockOf(row);
+      if (immutable) throw new LockError('the directory is immutable');
+      if (appendOnly) throw new LockError('the directory is append-only');
+    }),
+  );
 }
 
 function damaged(error: unknown): typeof DAMAGED {
@@ -327,7 +343,16 @@ export class Directories {
   }
 
   rmdir(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, parentRow, now) => this.rmdirIn(change, parentRow, name, now));
+    return this.#changeIn(parent, (change, parentRow, now) =>
+      when(this.#checkUnlocked(change, parent, name), () => this.rmdirIn(change, parentRow, name, now)),
+    );
+  }
+
+  #checkUnlocked(change: MetadataTransaction, parent: Ino, name: string): Awaitable<void> {
+    if (!this.#metadataStore.hasLocks) return;
+    return when(entry(change, parent, name), ({ ino, type }) =>
+      type === S_IFDIR ? checkNotProtected(change, [parent, ino]) : undefined,
+    );
   }
 
   /** Works like `rmdir`, in the caller's transaction. */

@@ -9,7 +9,7 @@ import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Directories } from './directories.js';
-import { checkEmpty, checkName, directory, entry, changedDirectory, target } from './directories.js';
+import { checkEmpty, checkName, checkNotProtected, directory, entry, changedDirectory, target } from './directories.js';
 import type { LinkedLocks } from '../transactions/linked-locks.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
@@ -97,7 +97,8 @@ export class Renames {
       if (replaced?.ino === source.ino) return [];
       const outside = isDirectory(moved.mode) ? this.#checkOutside(change, moved, to.parent) : undefined;
       const other = flags.exchange ? replaced : undefined;
-      const done = when(outside, () =>
+      const allowed = when(outside, () => this.#checkUnlocked(change, from, to, entries));
+      const done = when(allowed, () =>
         other === undefined
           ? this.#move(change, from, to, entries, now)
           : this.#exchange(change, from, to, entries, other, now),
@@ -121,6 +122,12 @@ export class Renames {
         }),
       ),
     );
+  }
+
+  /** Only a directory that replaces another needs this check. The lock guard refuses the rest with the same error. */
+  #checkUnlocked(change: MetadataTransaction, from: Side, to: Side, { source, replaced }: Entries): Awaitable<void> {
+    if (!this.#metadataStore.hasLocks || source.type !== S_IFDIR || replaced?.type !== S_IFDIR) return;
+    return checkNotProtected(change, [from.parent, to.parent, replaced.ino]);
   }
 
   /**

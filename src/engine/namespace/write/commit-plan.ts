@@ -60,7 +60,7 @@ export class CommitPlanner {
     if (only === undefined || ranges.size > 1 || only.value.buffer === undefined) return undefined;
     const { start, end, value: chunk } = only;
     const bytes = end - start;
-    if (chunk.stored !== undefined || bytes >= this.#options.storage.smallBytesMax || bytes > COMMIT_INLINE_BYTES_MAX) {
+    if (chunk.stored !== undefined || bytes >= this.#options.writer.inlineBytesMax || bytes > COMMIT_INLINE_BYTES_MAX) {
       return undefined;
     }
     const data = only.value.buffer.subarray(start - chunk.base, end - chunk.base);
@@ -172,14 +172,15 @@ export class CommitPlanner {
 
   /** Gathers small ranges into blobs if they are too much for one transaction. Returns those that stay inline. */
   #gatherSmall(small: DirtyRange[], stores: Stores[], storageClass: number): DirtyRange[] {
-    const { storage } = this.#options;
+    const { storage, writer } = this.#options;
+    const { inlineBytesMax } = writer;
     const bytes = small.reduce((sum, { start, end }) => sum + end - start, 0);
-    if (bytes <= COMMIT_INLINE_BYTES_MAX) return small;
+    if (bytes <= COMMIT_INLINE_BYTES_MAX && inlineBytesMax === storage.smallBytesMax) return small;
     let group: DirtyRange[] = [];
     let groupBytes = 0;
     const inline: DirtyRange[] = [];
     const close = (): void => {
-      if (groupBytes >= storage.smallBytesMax) {
+      if (groupBytes >= inlineBytesMax) {
         stores.push({ ranges: group, stored: this.#storeRanges(group, storageClass) });
       } else {
         inline.push(...group);

@@ -7,13 +7,13 @@
  * A commit that breaks one of the rules below fails as a whole. The state lasts as long as the mount, like the kernel's
  * cache.
  * - If the lost write-back grew the file, a commit past the stored end must supply all the missing bytes.
- * - Once every writer has known of the error for CONTINUE_AFTER_MS, a commit may leave a hole there instead.
+ * - If all writers append, and have known of the error for CONTINUE_AFTER_MS, a commit may leave a hole there instead.
  * - If the lost write-back truncated the file, a commit must truncate at least as far.
  * - The rules end when the bytes were supplied, the file was truncated, or the kernel has forgotten the inode.
  *
  * The hole is allowed for logs, which continue after any error. A program that gives up must not leave one: it may
  * still flush its buffers on close, and a download that resumes later trusts the file's size and would never notice the
- * zeros.
+ * zeros. Nor must a database, which reads its journal back and would copy the zeros into its tables.
  *
  * Readers must not get those zeros either, so the front end asks `lacks` before it answers them. Nor may the kernel pad
  * a page with them for a write to a part of it, because that page would seem to supply the missing bytes. The front end
@@ -116,7 +116,7 @@ export class StaleSizes {
     const lost = this.#lost.get(file.active.ino);
     if (lost === undefined) return;
     const reportedMs = lost.reported.get(file) ?? Infinity;
-    if (reportedMs <= this.#clock.monotonicMs() - CONTINUE_AFTER_MS) return;
+    if (file.appends && reportedMs <= this.#clock.monotonicMs() - CONTINUE_AFTER_MS) return;
     this.reported(file);
     refuse(file.active, 'the write would leave a gap where bytes were lost');
   }
@@ -168,7 +168,7 @@ export class StaleSizes {
   }
 
   /**
-   * Returns true if all writers have received the latest error and continue anyway. A handle that has not received any
+   * Returns true if all writers have received the latest error and append anyway. A handle that has not received any
    * error for CONTINUE_AFTER_MS has not written in that time, since a write would have failed, and it must not block
    * the others.
    */
@@ -179,7 +179,7 @@ export class StaleSizes {
     );
     const continues =
       writers.length > 0 &&
-      writers.every((file) => !hasUnreportedError(file) && (reported.get(file) ?? Infinity) <= since);
+      writers.every((file) => file.appends && !hasUnreportedError(file) && (reported.get(file) ?? Infinity) <= since);
     if (continues) {
       for (const file of handles) {
         if (hasUnreportedError(file)) file.unreportedSinceMs = PASSED_OVER;

@@ -302,7 +302,7 @@ export class WriteBack {
     return this.#hasRoom(bytes, storageClass) ? undefined : this.#makeRoom(bytes, storageClass);
   }
 
-  /** See `Namespace.full`. */
+  /** See `PoolNamespace.full`. */
   get full(): boolean {
     return !this.#hasRoom(1);
   }
@@ -332,7 +332,7 @@ export class WriteBack {
     while (!this.#hasRoom(bytes, storageClass)) {
       // The pending bytes include windows that are stored already, and the memory includes unused parts of windows.
       const unstoredBytes = Math.min(this.#pendingBytes(), this.#memory.budget.usedBytes);
-      const hasGained = await space.reclaim({ bytes: bytes + unstoredBytes, storageClass });
+      const hasGained = await space.reclaimForWrite({ bytes: bytes + unstoredBytes, storageClass });
       if (hasGained || this.#hasRoom(bytes, storageClass)) continue;
       const hint = 'Delete files, and any snapshots that hold them, or add a disk.';
       throw space.refusalOf(storageClass) ?? new OperatingError('ENOSPC', full, { hint });

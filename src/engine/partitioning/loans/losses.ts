@@ -21,7 +21,7 @@ import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../
 import { blobEpoch, decodeLocation, missingShards } from '../../../data/storage/format/location-codec.js';
 import type { LoanService, Loss } from '../../namespace/api/loans.js';
 import { borrowersOf } from '../../namespace/content/kept-blobs.js';
-import { lostBorrowed } from '../../namespace/content/known-losses.js';
+import { lostBorrowed } from '../../namespace/read/unreadable-data.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { LOST_LOANS_MAX } from '../../namespace/limits.js';
 import type { Borrower } from './borrower.js';

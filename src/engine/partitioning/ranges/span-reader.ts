@@ -21,7 +21,7 @@ import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, toText } from '../../objects/key
 import { isMetadata } from '../../objects/metadata.js';
 import { readReplication } from '../../objects/outbox/emitter.js';
 import { attributesOf, xattrsOf } from '../../history/mirrors/node-attributes.js';
-import { SavedState } from '../../history/snapshots/saved-state.js';
+import { PRESENT, SavedState } from '../../history/snapshots/saved-state.js';
 import { isOrdinaryPath } from '../../namespace/tree/private-paths.js';
 import { blobsOf, moveStep, type RangeDependencies } from './dependencies.js';
 import { bytesOf, PRESENT_GENERATION, type Limits, type MovedInode, type MovedRecord } from './records.js';
@@ -45,7 +45,7 @@ export class ExtentReader {
   readonly #lost = new Set<BlobId>();
 
   constructor(private readonly dependencies: RangeDependencies) {
-    this.live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
+    this.live = new SavedState(dependencies.metadataStore.index, PRESENT, dependencies.clock);
   }
 
   async *of(row: InodeRow): AsyncGenerator<Extent, void, undefined> {

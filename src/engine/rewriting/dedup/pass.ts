@@ -48,6 +48,8 @@ export class Pass {
 
   async all(): Promise<void> {
     const { directory = ROOT_INO, pause } = this.run;
+    // An original that is not synced yet could still lose a shard (I21).
+    await this.dependencies.metadataStore.index.durable();
     if (directory !== ROOT_INO) await this.#scope.limitTo(directory, pause);
     await this.#scan();
     if (this.#hasReopened) await this.#scan();

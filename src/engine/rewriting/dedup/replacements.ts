@@ -95,7 +95,7 @@ export class Replacements {
 
   /**
    * The object is used up after this.
-   * @throws OperatingError if the new blob cannot be stored with all of its shards
+   * @throws OperatingError if the new blob cannot be stored
    */
   async apply(): Promise<void> {
     if (this.bytes === 0) return this.#replaceAll(0);

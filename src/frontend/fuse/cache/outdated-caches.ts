@@ -33,8 +33,7 @@ import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import type { ObjectChangeFeed, Outdated } from '../../../engine/namespace/api/object-change-feed.js';
 import { PREPARED, type OutdatedRecords } from '../session/outdated-records.js';
 import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune } from '../wire/encode.js';
-import type { Negotiated } from '../wire/negotiate.js';
-import { FUSE_MINOR_PRUNE } from '../wire/protocol.js';
+import type { KernelFeatures } from '../wire/kernel-features.js';
 import { IN_FLIGHT_MAX, isHarmless } from './notifications.js';
 
 /**
@@ -63,7 +62,7 @@ export interface OutdatedCachesOptions {
   readonly records: OutdatedRecords;
   /** Resolves to an errno or 0. */
   readonly send: (message: Buffer) => Promise<number>;
-  readonly negotiated: () => Pick<Negotiated, 'expiresNames' | 'minor'> | undefined;
+  readonly kernel: () => Pick<KernelFeatures, 'expiresNames' | 'prunes'>;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -223,7 +222,7 @@ export class OutdatedCaches {
     // `renamed` may add names meanwhile.
     while (names.size > 0) {
       const errnos = [...names].map(async ([key, name]) => {
-        const expires = name.expires && this.#options.negotiated()?.expiresNames === true;
+        const expires = name.expires && this.#options.kernel().expiresNames;
         const errno = await this.#notify(encodeInvalidateEntry(name.parent, name.name, expires));
         if (!isHarmless(errno)) return errno;
         if (names.get(key) === name) names.delete(key);
@@ -236,7 +235,7 @@ export class OutdatedCaches {
   }
 
   async #dropInode({ ino, isDirectory }: Outdated['inodes'][number]): Promise<number> {
-    const { changes, clock, negotiated } = this.#options;
+    const { changes, clock, kernel } = this.#options;
     // A file's content has not changed, and dropping its pages would wait for its write-back.
     const message = encodeInvalidateInode(ino, isDirectory ? 0 : -1, 0);
     let errno = await this.#notify(message);
@@ -248,7 +247,7 @@ export class OutdatedCaches {
       if (changes.hasLookups(ino)) errno = await this.#notify(message);
     }
     // The kernel keeps a file's ctime for as long as it keeps the inode.
-    if (errno === 0 && !isDirectory && (negotiated()?.minor ?? 0) >= FUSE_MINOR_PRUNE) {
+    if (errno === 0 && !isDirectory && kernel().prunes) {
       errno = await this.#notify(encodePrune(ino));
     }
     return isHarmless(errno) ? 0 : errno;

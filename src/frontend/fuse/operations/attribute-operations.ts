@@ -80,16 +80,22 @@ export function attributeOperations(context: Context): Map<number, Operation> {
     });
   }
 
-  /** A descriptor that was opened for reading and writing before its file was locked can still read. */
+  /** A descriptor whose writes a lock, a full pool or a full quota refuses can still read and seek. */
   function attributesByHandle({ ino, pid }: Request, handle: Handle): Awaitable<Attributes> {
+    const refuseWriter = async (thrown: unknown): Promise<Attributes> => {
+      if (!(await isReading(pid))) throw thrown;
+      return namespace.getattr(ino);
+    };
     try {
-      return namespace.getattr(ino, handle);
+      const found = namespace.getattr(ino, handle);
+      if (!(found instanceof Promise)) return found;
+      return found.catch((thrown: unknown) => {
+        if (!isErrno(thrown, 'ENOSPC') && !isErrno(thrown, 'EDQUOT')) throw thrown;
+        return refuseWriter(thrown);
+      });
     } catch (thrown) {
       if (!isErrno(thrown, 'EPERM')) throw thrown;
-      return isReading(pid).then((reads) => {
-        if (!reads) throw thrown;
-        return namespace.getattr(ino);
-      });
+      return refuseWriter(thrown);
     }
   }
 
@@ -147,7 +153,7 @@ export function xattrOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox } = context;
 
   function setxattr(request: Request): Awaitable<void> {
-    const { name, value, flags, killSetGroup } = decodeSetxattr(request, context.setxattrExtended());
+    const { name, value, flags, killSetGroup } = decodeSetxattr(request, context.kernel().extendsSetxattr);
     refuseVirtual(name);
     const copy = Buffer.from(value);
     // The kernel also sets this flag for default ACLs, which must not clear the bit.

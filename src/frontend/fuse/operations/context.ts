@@ -9,7 +9,7 @@ import type { Outbox } from '../session/outbox.js';
 import type { Priming } from '../cache/priming.js';
 import type { StaleFiles } from '../cache/stale-files.js';
 import type { RequestMeters } from '../session/meters.js';
-import type { InitFlagName } from '../wire/protocol.js';
+import type { KernelFeatures } from '../wire/kernel-features.js';
 import type { Request } from '../wire/request.js';
 import type { Retries } from '../session/retries.js';
 
@@ -35,11 +35,7 @@ export interface Context {
   readonly outdated: Pick<OutdatedCaches, 'inUse' | 'has' | 'renamed'>;
   /** Supplies the `user.ostraka.…` attributes. */
   readonly describe: Describe | undefined;
-  /** SETXATTR_EXT was negotiated. */
-  setxattrExtended(): boolean;
-  /** True if invalidating a name that is still correct is harmless (see `Negotiated.expiresNames`). */
-  expiresNames(): boolean;
-  hasFlag(name: InitFlagName): boolean;
+  kernel(): KernelFeatures;
   /** Records that the namespace has started (positive) or finished (negative) writing this many bytes. */
   writing(bytes: number): void;
   /** Reports that a write-back to this inode failed, so that the kernel's cache of it must be dropped. */
@@ -48,6 +44,8 @@ export interface Context {
   awaitsInvalidation(ino: Ino): boolean;
   /** Makes the kernel write back and drop this inode's cached content or listing. */
   dropPages(ino: Ino): Promise<void>;
+  /** Call this after `dropPages` of an open file. It waits for the writes that the kernel had begun by itself. */
+  awaitWriteBack(ino: Ino): Promise<void>;
   /**
    * Makes the kernel forget the cached attributes of this inode. It takes no lock, so a request on the inode may wait
    * for it.

@@ -6,7 +6,7 @@ import { withFinally, when, type Awaitable } from '../../../base/async/awaitable
 import { lengthOf } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
-import { createsExclusively, opensWriteOnly, opensForWrite } from '../../../engine/namespace/api/modes.js';
+import { createsExclusively, opensForWrite } from '../../../engine/namespace/api/modes.js';
 import type { Attributes, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
@@ -41,31 +41,14 @@ import {
 import type { Request } from '../wire/request.js';
 
 /**
- * Near a quota's limit, a new file bypasses the page cache, so that `write` itself fails. ../README.md explains why
- * others do not.
+ * Returns the flags that tell the kernel how to cache a file that is being opened. All descriptors of a file get the
+ * page cache, or none does: ../README.md explains why FOPEN_DIRECT_IO must not be mixed with it.
  */
-function directNearQuota(context: Context, ino: Ino, flags: number): number {
-  if (!opensForWrite(flags) || context.namespace.startsNearQuota?.(ino) !== true) return 0;
-  const isCached = context.hasFlag('WRITEBACK_CACHE') && (flags & constants.O_DIRECT) === 0;
-  return isCached && (opensWriteOnly(flags) || context.hasFlag('DIRECT_IO_ALLOW_MMAP')) ? OpenReplyFlag.DIRECT_IO : 0;
-}
-
-/** Returns the flags that tell the kernel how to cache a file that is being opened. */
-function cachingOf(context: Context, ino: Ino, flags: number): number {
-  const { namespace } = context;
+function cachingOf(context: Context, ino: Ino): number {
   if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
   // All writes pass through the kernel, so its cache stays valid unless some were refused.
-  const kept =
-    namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino) ? 0 : OpenReplyFlag.KEEP_CACHE;
-  // The kernel cannot fill a page with lost bytes, so a new writer bypasses the cache. Only newer kernels then keep it
-  // coherent.
-  const isStale = opensForWrite(flags) && context.staleFiles.lacks(ino, 0, Infinity);
-  if (isStale && context.hasFlag('DIRECT_IO_ALLOW_MMAP')) return OpenReplyFlag.DIRECT_IO;
-  // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores
-  // errors from `close`. Other descriptors keep the cache, which shared mappings need.
-  return (
-    kept | (opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : directNearQuota(context, ino, flags))
-  );
+  const mayHoldRefusedWrites = context.namespace.distrustsCache?.(ino) === true || context.awaitsInvalidation(ino);
+  return mayHoldRefusedWrites ? 0 : OpenReplyFlag.KEEP_CACHE;
 }
 
 /**
@@ -74,12 +57,20 @@ function cachingOf(context: Context, ino: Ino, flags: number): number {
  */
 function correctSize(context: Context, ino: Ino): Awaitable<boolean> {
   // Without the write-back cache, the kernel asks for the size again once it has dropped the attributes.
-  if (context.awaitsInvalidation(ino) && !context.hasFlag('WRITEBACK_CACHE')) {
+  if (context.awaitsInvalidation(ino) && !context.kernel().ownsSizes) {
     return context.dropAttributes(ino).then(() => true);
   }
   // The first raise may have failed, or been overtaken by the truncation that the kernel was still applying.
   context.staleFiles.raiseSize(ino);
   return context.staleFiles.raised(ino);
+}
+
+/**
+ * Makes the kernel send a GETATTR before the first write. That request may refuse the write, and its answer has the
+ * short validity after which a writer notices a dead daemon.
+ */
+function announceWrites(context: Context, ino: Ino, flags: number): Awaitable<void> {
+  return opensForWrite(flags) && context.kernel().ownsSizes ? context.dropAttributes(ino) : undefined;
 }
 
 /** The operations that create and release file handles. */
@@ -91,7 +82,9 @@ export function openOperations(context: Context): Map<number, Operation> {
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
     const opened = when(cleared, () => namespace.open(request.ino, flags, request));
     return when(opened, (handle) =>
-      when(correctSize(context, request.ino), (isCorrect) => answerOpen(request, handle, flags, isCorrect)),
+      when(announceWrites(context, request.ino, flags), () =>
+        when(correctSize(context, request.ino), (isCorrect) => answerOpen(request, handle, flags, isCorrect)),
+      ),
     );
   }
 
@@ -105,9 +98,9 @@ export function openOperations(context: Context): Map<number, Operation> {
     // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
     if (!isSnapshotInode(request.ino)) {
       state.opened(handle, request.ino, flags, false, request.number());
-      priming.opened(request.ino, handle, flags);
+      if (context.kernel().clearsStoredPages) priming.opened(request.ino, handle, flags);
     }
-    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino, flags));
+    encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(context, request.ino));
   }
 
   function create(request: Request): Awaitable<void> {
@@ -157,9 +150,8 @@ export function openOperations(context: Context): Map<number, Operation> {
     return when(file, ({ attributes, handle }) => {
       state.opened(handle, attributes.ino, flags, unnamed, request.number());
       priming.created(attributes.ino);
-      const caching = OpenReplyFlag.KEEP_CACHE | directNearQuota(context, attributes.ino, flags);
       const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
-      encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, caching);
+      encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, OpenReplyFlag.KEEP_CACHE);
     });
   }
 
@@ -235,7 +227,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
       !request.writesFromCache && ((fileFlags & constants.O_DIRECT) === 0 || !request.datesContent);
     try {
       written = namespace.write(request.ino, handle, offset, data, request);
-      // The kernel sends no FSYNC after a write for which we have asked it to bypass its cache.
+      // A daemon of an earlier release may have opened the file with FOPEN_DIRECT_IO. The kernel then sends no FSYNC.
       if (request.writesThrough && (fileFlags & constants.O_DSYNC) !== 0) {
         written = when(written, (bytes) => when(namespace.fsync(request.ino, handle, false), () => bytes));
       }

@@ -9,6 +9,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
+import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import { INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../../metadata/index/schema/inode-row.js';
 import type { Context, Operation } from './context.js';
 import { decodeIoctl } from '../wire/decode.js';
@@ -57,7 +58,8 @@ export function ioctlOperations(context: Context): Map<number, Operation> {
       throw new OperatingError('EPERM', 'the other flags of an immutable inode cannot change');
     }
     const chattr = { immutable: (wanted & layout.immutable) !== 0, appendOnly: (wanted & layout.appendOnly) !== 0 };
-    await namespace.setattr(ino, { chattr }, { uid, gid, pid, flushKernel: (file) => context.dropPages(file) });
+    const flushKernel = (file: Ino): Promise<void> => context.dropPages(file).then(() => context.awaitWriteBack(file));
+    await namespace.setattr(ino, { chattr }, { uid, gid, pid, flushKernel });
     await context.dropAttributes(ino);
     return NOTHING;
   }

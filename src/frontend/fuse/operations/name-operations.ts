@@ -85,7 +85,7 @@ export function invalidateOnFailure<T>(
   return change.catch(async (thrown: unknown) => {
     const mayBeMade = isErrno(thrown, 'EROFS') || isErrno(thrown, 'EIO') || isErrno(thrown, 'ENOSPC');
     if (!mayBeMade) throw thrown;
-    const dropsNames = wasMade === undefined || context.expiresNames() || (await wasMade().catch(orElse(false)));
+    const dropsNames = wasMade === undefined || context.kernel().expiresNames || (await wasMade().catch(orElse(false)));
     if (dropsNames) {
       for (const [parent, name] of names) context.dropName(parent, name);
     }

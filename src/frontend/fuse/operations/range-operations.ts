@@ -29,13 +29,20 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     return offset === 0 ? Math.min(SECTOR_BYTES, lostEnd) : lostEnd;
   }
 
+  /** Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first. */
+  async function learnSize(ino: Ino, offset: number): Promise<void> {
+    await context.dropPages(ino);
+    // A hole that is reported too early is empty, and harms nobody. A program skips everything after a false end.
+    const { size } = await namespace.getattr(ino);
+    if (offset >= size) await context.awaitWriteBack(ino);
+  }
+
   async function lseek(request: Request): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
     if (whence !== Whence.DATA && whence !== Whence.HOLE) {
       throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
     }
-    // Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first.
-    if (namespace.openForWriting(request.ino)) await context.dropPages(request.ino);
+    if (namespace.openForWriting(request.ino)) await learnSize(request.ino, offset);
     const found = await seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
   }

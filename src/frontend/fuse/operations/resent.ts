@@ -109,7 +109,7 @@ function changes(context: Context): [number, Done][] {
     [Opcode.RMDIR, removed],
     [Opcode.RENAME, renamed(decodeRename)],
     [Opcode.RENAME2, renamed(decodeRename2)],
-    [Opcode.SETXATTR, attributeChanged((request) => decodeSetxattr(request, context.setxattrExtended()).name, 0)],
+    [Opcode.SETXATTR, attributeChanged((request) => decodeSetxattr(request, context.kernel().extendsSetxattr).name, 0)],
     [Opcode.REMOVEXATTR, attributeChanged(decodeXattrName, 1)],
   ];
 }

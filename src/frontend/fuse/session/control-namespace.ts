@@ -208,10 +208,6 @@ export class ControlNamespace implements Namespace {
     return isControlInode(ino) ? this.#control.close(handle) : this.#below.release(ino, handle);
   }
 
-  get full(): boolean {
-    return this.#below.full;
-  }
-
   get showsOldState(): boolean {
     return this.#below.showsOldState === true;
   }
@@ -222,10 +218,6 @@ export class ControlNamespace implements Namespace {
 
   staleFile(ino: Ino): StaleFile | undefined {
     return this.#below.staleFile?.(ino);
-  }
-
-  startsNearQuota(ino: Ino): boolean {
-    return this.#below.startsNearQuota?.(ino) === true;
   }
 
   openForWriting(ino: Ino): boolean {

@@ -14,6 +14,7 @@ import { LRUCache } from 'lru-cache';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import { SNAPSHOT_SLOTS } from '../../../metadata/index/schema/snapshot-rows.js';
 import {
   fileType,
   opensForWrite,
@@ -80,7 +81,7 @@ interface Place {
 
 export class SnapshotDirectory {
   readonly #options: SnapshotDirectoryOptions;
-  /** The trees are kept for their caches, by the snapshots' ids. Unlike a name or a slot, an id is never used again. */
+  /** The trees are kept for their caches, by the snapshots' ids and slots. A purge gives a snapshot a new slot. */
   readonly #trees = new LRUCache<number, SnapshotTree>({ max: SNAPSHOT_TREES_MAX });
 
   constructor(options: SnapshotDirectoryOptions) {
@@ -96,12 +97,13 @@ export class SnapshotDirectory {
     const { store } = this.#options;
     const snapshot = store.inSlot(Math.floor((ino - CONTROL_INO) / SLOT_INODES));
     if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id)) {
-      refuse('ESTALE', 'the snapshot was deleted');
+      refuse('ESTALE', 'the snapshot was deleted, or a purge has changed it');
     }
-    let tree = this.#trees.get(snapshot.id);
+    const key = snapshot.id * SNAPSHOT_SLOTS + snapshot.slot;
+    let tree = this.#trees.get(key);
     if (tree === undefined) {
       tree = store.tree(snapshot);
-      this.#trees.set(snapshot.id, tree);
+      this.#trees.set(key, tree);
     }
     return { snapshot, tree, ino: ino % SLOT_INODES };
   }

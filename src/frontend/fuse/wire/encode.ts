@@ -14,6 +14,7 @@ import type {
   Ino,
 } from '../../../engine/namespace/api/namespace.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
+import { FUSE_WRITER_VALIDITY_SECONDS } from '../../limits.js';
 import {
   ATTR_OUT_BYTES,
   DIRENT_BYTES,
@@ -41,6 +42,8 @@ const TYPE_SHIFT = 12;
 export interface Validity {
   readonly entrySeconds: number;
   readonly attributeSeconds: number;
+  /** A file for which this returns true gets at most FUSE_WRITER_VALIDITY_SECONDS for its attributes. */
+  readonly isOpenForWriting?: (ino: Ino) => boolean;
 }
 
 /** `errno` is positive or 0. For a notification, pass its negated kind. */
@@ -82,8 +85,10 @@ function putTimes(out: Buffer, at: number, atime: Time, mtime: Time, ctime: Time
   putU32(out, at + 56, ctime.nanoseconds);
 }
 
-function attributeSeconds({ fleeting, provisional }: Attributes, validity: Validity): number {
-  return fleeting === true || provisional === true ? 0 : validity.attributeSeconds;
+function attributeSeconds({ ino, fleeting, provisional }: Attributes, validity: Validity): number {
+  if (fleeting === true || provisional === true) return 0;
+  const limitSeconds = validity.isOpenForWriting?.(ino) === true ? FUSE_WRITER_VALIDITY_SECONDS : Infinity;
+  return Math.min(validity.attributeSeconds, limitSeconds);
 }
 
 /** Writes an inode's fuse_entry_out. */

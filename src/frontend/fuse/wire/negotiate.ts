@@ -6,16 +6,8 @@ import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import { FUSE_BACKGROUND_CACHE_BYTES, FUSE_BACKGROUND_LARGE_MAX, FUSE_BACKGROUND_MAX } from '../../limits.js';
 import type { InitIn } from './decode.js';
 import type { InitOut } from './encode.js';
-import {
-  FUSE_MAJOR,
-  FUSE_MINOR_EXPIRE,
-  FUSE_MINOR_EXTENSIONS,
-  FUSE_MINOR_MAX,
-  FUSE_MINOR_MIN,
-  InitFlag,
-  type InitFlagName,
-  PAGE_BYTES,
-} from './protocol.js';
+import { deriveKernelFeatures, type KernelFeatures } from './kernel-features.js';
+import { FUSE_MAJOR, FUSE_MINOR_MAX, FUSE_MINOR_MIN, InitFlag, type InitFlagName, PAGE_BYTES } from './protocol.js';
 
 /** The outcome of a successful negotiation. */
 export interface Negotiated {
@@ -27,13 +19,7 @@ export interface Negotiated {
   readonly names: readonly InitFlagName[];
   /** The flags that the kernel offered and we declined. */
   readonly left: readonly InitFlagName[];
-  /** SETXATTR carries eight bytes more. */
-  readonly setxattrExtended: boolean;
-  /**
-   * True if a name can be marked as expired. Kernels before Linux 6.2 can only drop it, which unmounts anything mounted
-   * below it.
-   */
-  readonly expiresNames: boolean;
+  readonly kernel: KernelFeatures;
 }
 
 /** The flags that we accept if the kernel offers them. All others are declined, including POSIX and BSD locks. */
@@ -44,7 +30,6 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'DONT_MASK',
   'DO_READDIRPLUS',
   'READDIRPLUS_AUTO',
-  'ASYNC_DIO',
   'WRITEBACK_CACHE',
   'PARALLEL_DIROPS',
   'POSIX_ACL',
@@ -127,16 +112,7 @@ function agreed(
   names: readonly InitFlagName[],
   left: readonly InitFlagName[],
 ): Negotiated {
-  const expiresNames = minor >= FUSE_MINOR_EXPIRE || left.includes('HAS_EXPIRE_ONLY');
-  return {
-    major: FUSE_MAJOR,
-    minor,
-    kernelMinor,
-    names,
-    left,
-    setxattrExtended: names.includes('SETXATTR_EXT'),
-    expiresNames,
-  };
+  return { major: FUSE_MAJOR, minor, kernelMinor, names, left, kernel: deriveKernelFeatures(minor, names, left) };
 }
 
 /** The options of a mount that change its flags and limits. See `MountOptions`. */
@@ -144,21 +120,25 @@ export type FlagOptions = Readonly<Partial<Record<'uncached' | 'idMap' | 'writeT
   readonly readCacheBytes?: number | undefined;
 };
 
-/** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
-export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: FlagOptions = {}): Negotiation {
+function wantedFlags(kernel: KernelFeatures, options: FlagOptions): Set<InitFlagName> {
   const wanted = new Set(options.uncached === true ? WANTED_UNCACHED : WANTED);
   if (options.idMap === true) wanted.add('ALLOW_IDMAP');
-  if (options.writeThrough === true) wanted.delete('WRITEBACK_CACHE');
+  if (options.writeThrough === true || !kernel.isTested) wanted.delete('WRITEBACK_CACHE');
+  if (!kernel.sendsContexts) wanted.delete('SECURITY_CTX');
+  return wanted;
+}
+
+/** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
+export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, options: FlagOptions = {}): Negotiation {
   if (offer.major > FUSE_MAJOR) return { kind: 'again' };
   if (offer.major < FUSE_MAJOR || offer.minor < FUSE_MINOR_MIN) return { kind: 'refused' };
   const minor = Math.min(offer.minor, minorMax);
   // The second word is valid only if the first has INIT_EXT.
   const extended = ((offer.flags >>> InitFlag.INIT_EXT) & 1) === 1;
   const offered = named(offer.flags, extended ? offer.flags2 : 0);
-  const taken = (name: InitFlagName): boolean =>
-    wanted.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
-  const names = offered.filter(taken);
-  const left = offered.filter((name) => !taken(name));
+  const wanted = wantedFlags(deriveKernelFeatures(minor, [], offered), options);
+  const names = offered.filter((name) => wanted.has(name));
+  const left = offered.filter((name) => !wanted.has(name));
   const affordable = Math.floor((options.readCacheBytes ?? 0) / FUSE_BACKGROUND_CACHE_BYTES);
   const maxBackground = Math.max(FUSE_BACKGROUND_MAX, Math.min(FUSE_BACKGROUND_LARGE_MAX, affordable));
   return {

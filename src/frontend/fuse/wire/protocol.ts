@@ -9,11 +9,6 @@ export const FUSE_MAJOR = 7;
 export const FUSE_MINOR_MAX = 45;
 /** The oldest minor version that we support (Linux 5.4). Debian 11's Linux 5.10 has 32. */
 export const FUSE_MINOR_MIN = 31;
-/**
- * Security contexts are requested from this version on. Linux 6.2 already has it, but does not yet give their length in
- * the header.
- */
-export const FUSE_MINOR_EXTENSIONS = 38;
 
 /** Every operation of the protocol. ../README.md describes how each is handled. */
 export const Opcode = {
@@ -152,7 +147,6 @@ export const SETXATTR_ACL_KILL_SGID = 1 << 0;
 export const FSYNC_DATA_ONLY = 1 << 0;
 /** A flag of FUSE_NOTIFY_INVAL_ENTRY, from 7.38. */
 export const INVALIDATE_EXPIRE_ONLY = 1 << 0;
-export const FUSE_MINOR_EXPIRE = 38;
 /** renameat2(2). */
 export const RenameBit = { NOREPLACE: 1 << 0, EXCHANGE: 1 << 1 } as const;
 
@@ -189,8 +183,6 @@ export const STORE_OUT_BYTES = 24;
 export const Notify = { INVAL_INODE: 2, INVAL_ENTRY: 3, STORE: 4, RETRIEVE: 5, RESEND: 7, PRUNE: 9 } as const;
 /** This bit in the upper half of a request's number marks a resent request (FUSE_UNIQUE_RESEND). */
 export const UNIQUE_RESENT = 1 << 31;
-/** From this minor version on the kernel knows PRUNE. */
-export const FUSE_MINOR_PRUNE = 45;
 
 /** The size of a page in the page cache. Machines with larger pages are untested. */
 export const PAGE_BYTES = 4096;

@@ -31,6 +31,12 @@ export function decodeSetting(value: Uint8Array): string {
 /** Counts the changes of the operator's settings, so that the newer of two copies can be recognised. */
 export const settingsRevisionKey = (): Buffer => settingKey('.settings-revision');
 
+/**
+ * This row exists while `scrub-interval` has the value with which the pool began, and nobody has set it. It holds the
+ * time of the pool's first opening, in seconds since 1970.
+ */
+export const scrubPresetKey = (): Buffer => settingKey('.scrub-preset');
+
 /** Returns the revision among rows of the table of settings, or 0 if there is none that can be read. */
 export function settingsRevisionOf(rows: readonly Row[]): number {
   const row = rows.find(({ key }) => key.equals(settingsRevisionKey()));

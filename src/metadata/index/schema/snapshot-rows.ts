@@ -9,6 +9,7 @@ import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js
 import type { Range, Row } from '../api/index-store.js';
 import { keyOf, KeyReader } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
+import { getNumbers, putNumbers } from './purge-rows.js';
 import { TABLES } from './tables.js';
 import { decodeRow } from './values.js';
 
@@ -17,6 +18,7 @@ const SCHEDULED = 1;
 const DELETED = 2;
 const FULL = 4;
 const OF_CLUSTER = 8;
+const EXCLUDES = 16;
 const writer = new ByteWriter(256);
 
 /**
@@ -56,6 +58,8 @@ export interface SnapshotRow {
   readonly full: boolean;
   /** It needs the feature `cluster-snapshots`. */
   readonly part?: ClusterPart;
+  /** The directories that the snapshot shows as empty. They need the feature `partial-snapshots`. */
+  readonly excluded?: readonly number[];
 }
 
 export const snapshotKey = (id: number): Buffer => keyOf(TABLES.snapshot).number(id).end();
@@ -69,6 +73,7 @@ export function encodeSnapshot({
   deleted,
   full,
   part,
+  excluded,
 }: SnapshotRow): Buffer {
   writer
     .reset()
@@ -78,10 +83,12 @@ export function encodeSnapshot({
     .varint(created.seconds)
     .varint(created.nanoseconds)
     .varint(heldUntilSeconds);
-  writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0) | (part ? OF_CLUSTER : 0));
+  const flags = (scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0);
+  writer.u8(flags | (part ? OF_CLUSTER : 0) | (excluded ? EXCLUDES : 0));
   if (part !== undefined) {
     writer.text(part.identity).varint(part.partitions).varint(part.bucketMap).u8(Number(part.hadSplitBuckets));
   }
+  if (excluded !== undefined) putNumbers(writer, excluded);
   return writer.copy();
 }
 
@@ -106,15 +113,19 @@ export function decodeSnapshot({ key, value }: Row): SnapshotRow {
       deleted: (flags & DELETED) !== 0,
       full: (flags & FULL) !== 0,
     };
-    if ((flags & OF_CLUSTER) === 0) return row;
-    const part = {
-      identity: reader.text(),
-      partitions: reader.varint(),
-      bucketMap: reader.varint(),
-      hadSplitBuckets: reader.u8() === 1,
-    };
-    return { ...row, part };
+    const part = (flags & OF_CLUSTER) === 0 ? undefined : getClusterPart(reader);
+    const excluded = (flags & EXCLUDES) === 0 ? undefined : getNumbers(reader);
+    return { ...row, ...(part && { part }), ...(excluded && { excluded }) };
   });
+}
+
+function getClusterPart(reader: ByteReader): ClusterPart {
+  return {
+    identity: reader.text(),
+    partitions: reader.varint(),
+    bucketMap: reader.varint(),
+    hadSplitBuckets: reader.u8() === 1,
+  };
 }
 
 export interface SnapshotTotals {

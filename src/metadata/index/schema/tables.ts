@@ -21,6 +21,7 @@ export const TABLES = {
   chunkHash: tag('#'),
   examined: tag('='),
   origin: tag('<'),
+  purge: tag('-'),
   provider: tag('5'),
   trustPolicy: tag('6'),
   borrowed: tag('7'),

@@ -36,6 +36,7 @@ import { decodeEvent, decodeEventWalk, decodeReplication, decodeTarget, parseQue
 import { decodeOwnerQuota, parseOwnerQuotaKey, decodeQuota } from './quota-row.js';
 import { decodeReceived, decodeMirror } from './mirror-rows.js';
 import { decodeDiskOut, decodeSetting } from './pool-rows.js';
+import { decodePurge } from './purge-rows.js';
 import {
   decodeSavedRange,
   decodeSavedRow,
@@ -203,6 +204,7 @@ const TRAITS = {
   lockedEntry: { ...LOCAL, byInode: false, derived: true, decode: pair(parseLockedEntryKey, decodeNumber) },
   snapshot: { ...LOCAL, byInode: true, decode: decodeSnapshot },
   snapshotTotals: { ...LOCAL, byInode: false, derived: true, decode: ({ value }) => decodeSnapshotTotals(value) },
+  purge: { ...LOCAL, byInode: true, decode: decodePurge },
   savedRow: { ...LOCAL, byInode: false, decode: decodeSavedRow },
   savedRange: { ...LOCAL, byInode: false, decode: decodeSavedRange },
   savedPackable: { ...LOCAL, byInode: false, derived: true, decode: pair(parseContentKey, decodeNumber) },

@@ -261,7 +261,11 @@ export class VoterWriter {
       LOG_BLANK_BYTES * (0.25 + 0.5 * ((this.#options.identity.voter % LOG_BLANK_STAGGER) / LOG_BLANK_STAGGER));
     if (file === undefined || this.#smallAppends < LOG_BLANK_APPENDS_MIN || ahead > low) return;
     const from = Math.max(this.#blank, this.#offset);
-    await this.#allocate(file, from + LOG_BLANK_BYTES);
+    if (!(await this.#allocateSteps(file, from + LOG_BLANK_BYTES))) {
+      // The zeros only save time, so a full disk does without them.
+      this.#smallAppends = 0;
+      return;
+    }
     await file.writeSynced(from, [blank]);
     this.#blank = from + LOG_BLANK_BYTES;
   }
@@ -290,21 +294,29 @@ export class VoterWriter {
   }
 
   /**
-   * Allocates space, so that a full disk fails before anything is written. On ENOSPC it releases the disk's reserve and
-   * retries once.
+   * Allocates space, so that a full disk fails before anything is written. On ENOSPC it releases the disk's reserve. If
+   * a step still does not fit, as on a small disk during a repack, it takes only what is needed.
    */
   async #allocate(file: DiskFile, end: number): Promise<void> {
-    if (end <= this.#allocated) return;
+    if (await this.#allocateSteps(file, end)) return;
+    await this.#options.disk.onFull?.();
+    if (await this.#allocateSteps(file, end)) return;
+    await file.preallocate(this.#allocated, end - this.#allocated);
+    this.#allocated = end;
+  }
+
+  /** Allocates whole steps up to `end`. Returns false if the disk has no room for them. */
+  async #allocateSteps(file: DiskFile, end: number): Promise<boolean> {
+    if (end <= this.#allocated) return true;
     const bytes = Math.ceil((end - this.#allocated) / LOG_PREALLOCATE_BYTES) * LOG_PREALLOCATE_BYTES;
     try {
       await file.preallocate(this.#allocated, bytes);
     } catch (thrown) {
-      const { onFull } = this.#options.disk;
-      if (asOperatingError(thrown).code !== 'ENOSPC' || onFull === undefined) throw thrown;
-      await onFull();
-      await file.preallocate(this.#allocated, bytes);
+      if (asOperatingError(thrown).code === 'ENOSPC') return false;
+      throw thrown;
     }
     this.#allocated += bytes;
+    return true;
   }
 
   /**

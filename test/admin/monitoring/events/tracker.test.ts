@@ -219,7 +219,29 @@ t.test('a change of most files raises an alert until it is confirmed', async (t)
   const { good } = sampleCopies(pool.seconds);
   const changed = { ...good, mass_change: { since: 0, at: 1, files: 100, percent: 90 } };
   t.same(pool.show({ backups: [changed], replicas: [] }, 30), ['backup-mass-change']);
-  t.same(pool.show({ backups: [good], replicas: [] }), ['resolved']);
+  const again = { ...changed, mass_change: { ...changed.mass_change, further: [{ ...changed.mass_change, at: 9 }] } };
+  t.same(pool.show({ backups: [again], replicas: [] }, 30), ['backup-mass-change']);
+  const emptied = { ...again, vanished_points: { at: 1, count: 3 } };
+  t.same(pool.show({ backups: [emptied], replicas: [] }, 30), ['backup-points-vanished']);
+  t.same(pool.show({ backups: [good], replicas: [] }), ['resolved', 'resolved', 'resolved']);
+});
+
+t.test('history near its budget raises an alert, and so does a budget that cannot be met', async (t) => {
+  const pool = new Watched();
+  const limits = {
+    max_history: '50%',
+    min_free: 'none',
+    rewrite_guard: true,
+    max_history_bytes: 9,
+    min_free_bytes: null,
+  };
+  const show = (state: 'within' | 'near' | 'exceeded'): string[] => {
+    const budget = { ...limits, history_bytes: 8, state, guarded: ['monday'] };
+    return pool.show({ snapshots: { count: 3, bytes: 8, deleting: 0, schedule: null, budget } }, 30);
+  };
+  t.same([show('within'), show('near'), show('exceeded')], [[], ['history-near-budget'], ['history-over-budget']]);
+  t.match(pool.state.events.at(-1)?.message, 'rewritten or deleted after "monday"');
+  t.same(show('within'), ['resolved']);
 });
 
 t.test('a SMART reading is reported when it turns bad, when it doubles, and when it is known to be good', async (t) => {

@@ -35,13 +35,15 @@ function disk(number: number, report: Partial<DiskFacts['report']> = {}, more: P
   return { report: { ...base, ...report }, readOnly: false, unanswered: undefined, emptied: false, ...more };
 }
 
+const readable = { lostBlobs: 0, waitingBlobs: 0, awaitedDisks: new Set<number>(), isPartial: false };
+
 const open: OpenPoolFacts = {
   readOnlyReason: undefined,
   syncFailure: undefined,
   writeRefusal: undefined,
   freeBytes: GiB,
   endangeredBlobs: 0,
-  lostBlobs: 0,
+  unreadable: readable,
   damagedRows: 0,
   scrubDamage: undefined,
   checkFindings: 0,
@@ -108,7 +110,13 @@ const cases: readonly (readonly [change: Partial<HealthFacts>, verdict: string, 
     /\/d1.* has the least room/,
   ],
   [withOpen({ endangeredBlobs: 2 }), 'endangered blobs-endangered'],
-  [withOpen({ endangeredBlobs: 2, lostBlobs: 1 }), 'failing blobs-lost blobs-endangered'],
+  [withOpen({ endangeredBlobs: 2, unreadable: { ...readable, lostBlobs: 1 } }), 'failing blobs-lost blobs-endangered'],
+  [
+    withOpen({ unreadable: { ...readable, waitingBlobs: 2, awaitedDisks: new Set([5, 4]) } }),
+    'failing blobs-unreadable',
+    /2 blobs cannot be read while disks 4 and 5 are offline/,
+  ],
+  [withOpen({ freeBytes: 0, withheldBytes: GiB }), 'failing pool-full', /cannot be reclaimed while disks are missing/],
   [withOpen({ damagedRows: 1 }), 'endangered index-damaged'],
   [withOpen({ scrubDamage: 'parity is wrong' }), 'endangered scrub-damage'],
   [withOpen({ scrubLate: 'it is paused' }), 'degraded scrub-late'],

@@ -176,6 +176,16 @@ await t.test('backups and replicas have valid, documented metrics that name no d
   );
 });
 
+t.test('a skipped run keeps a backup young, and a forecast gives the time that is left', async (t) => {
+  const filling = { days_left: 2, growth_bytes_per_day: 1000 };
+  const backup = { ...sampleCopies(200_000).good, unchanged_at: 199_990, filling };
+  t.has(await rig(async () => ({ ...GOOD, filling, backups: [backup] })).scrape(), {
+    'backup_last_good_timestamp_seconds{backup="nas"}': 199_990,
+    'backup_full_in_seconds{backup="nas"}': 172_800,
+    full_in_seconds: 172_800,
+  });
+});
+
 t.test('the lag and the backlog of replication are exported for each target', async (t) => {
   const far = { name: 'far', kind: 's3', backlog: 7, lag_seconds: 3600, failed: 2, failure: null };
   const series = await rig(async () => ({ ...GOOD, targets: [far] }) as unknown as StatusReport).scrape();

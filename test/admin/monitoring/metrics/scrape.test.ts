@@ -18,6 +18,7 @@ const NEED_BACKUP = [
   'ostraka_backup_damaged',
   'ostraka_backup_at_risk',
   'ostraka_backup_mass_change',
+  'ostraka_backup_vanished_points',
 ];
 
 const s3 = await S3Pool.create(t);
@@ -97,7 +98,8 @@ await t.test('every expression of the rules and the dashboard works, and uses on
   );
   // The random operator on a cluster tries these.
   const needCluster = [...names].filter((name) => name.startsWith('ostraka_cluster_'));
-  for (const name of [...NEEDS_HARDWARE, ...NEED_BACKUP, ...needCluster]) names.delete(name);
+  const needGrowth = ['ostraka_full_in_seconds', 'ostraka_backup_full_in_seconds'];
+  for (const name of [...NEEDS_HARDWARE, ...NEED_BACKUP, ...needCluster, ...needGrowth]) names.delete(name);
   for (const name of names) t.not((await prometheus.query(`last_over_time(${name}[5m])`)).length, 0, `${name} exists`);
   for (const chart of charts) {
     // These two charts are empty unless a job runs or a limit is reached.

@@ -1,6 +1,9 @@
 /** Tests the addresses of other pools, the arguments that ssh gets for them, and the errors for its failures. */
 import t from 'tap';
-import { normaliseDestination, destinationsOverlap } from '../../../../src/copies/backup/open-destination.js';
+import {
+  normaliseDestination,
+  destinationsOverlap,
+} from '../../../../src/copies/backup/destinations/open-destination.js';
 import { failureOf, sshArguments } from '../../../../src/copies/backup/ssh/ssh-program.js';
 import { parseSshAddress } from '../../../../src/copies/backup/ssh/address.js';
 

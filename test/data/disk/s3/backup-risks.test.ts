@@ -2,46 +2,103 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type { LifecycleRule } from '@aws-sdk/client-s3';
 import t from 'tap';
+import { systemClock } from '../../../../src/base/async/clock.js';
+import { readXmlTree } from '../../../../src/base/values/xml-reader.js';
+import { AnswerElement } from '../../../../src/data/disk/s3/answers.js';
 import { type BucketSettings, risksOf } from '../../../../src/data/disk/s3/backup-risks.js';
 import { connectS3 } from '../../../../src/data/disk/s3/connect.js';
+import { lifecycleRulesOf } from '../../../../src/data/disk/s3/lifecycle-rules.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 
+const NONE: BucketSettings = {
+  isVersioned: false,
+  rules: undefined,
+  lock: undefined,
+  tiering: undefined,
+  deletesAfterRetention: undefined,
+  sample: undefined,
+};
+const EXPIRY = '<Expiration><Days>30</Days></Expiration>';
+
+async function rulesOf(content: string): Promise<Pick<BucketSettings, 'rules'>> {
+  const xml = Buffer.from(`<LifecycleConfiguration>${content}</LifecycleConfiguration>`);
+  const root = await readXmlTree<AnswerElement>(xml, (...parts) => new AnswerElement(...parts), systemClock);
+  return { rules: lifecycleRulesOf(root) };
+}
+
+const amazon = (parts: string, filter = '', status = 'Enabled'): string =>
+  `<Rule><Status>${status}</Status><Filter>${filter}</Filter>${parts}</Rule>`;
+const google = (action: string, condition: string): string =>
+  `<Rule><Action>${action}</Action><Condition>${condition}</Condition></Rule>`;
+const transition = (to: string): string => `<Transition><StorageClass>${to}</StorageClass></Transition>`;
+const certainties = (settings: Partial<BucketSettings>): boolean[] =>
+  risksOf({ ...NONE, ...settings }, 'nas/').map(({ isCertain }) => isCertain);
+
+t.test('a rule that removes objects is certain, and one that is not understood warns', async (t) => {
+  const age = '<Age>30</Age>';
+  const cases: [string, ...certain: boolean[]][] = [
+    [''],
+    [amazon(EXPIRY), true],
+    [amazon('<Expiration><Date>2040-01-01T00:00:00Z</Date></Expiration>'), true],
+    [amazon(EXPIRY, '<Prefix>nas/packs/0</Prefix>'), true],
+    [amazon(EXPIRY, '<Prefix/><Tag><Key/><Value/></Tag>'), true],
+    [amazon(EXPIRY, '<Prefix>nas/tmp/</Prefix>')],
+    [amazon(EXPIRY, '<Prefix/><And><Prefix>other/</Prefix></And>')],
+    [amazon(`${EXPIRY}<Prefix>other/</Prefix>`)],
+    [amazon(EXPIRY, '<Tag><Key>a</Key><Value>b</Value></Tag>')],
+    [amazon(EXPIRY, '<ObjectSizeGreaterThan>1000000000</ObjectSizeGreaterThan>')],
+    [amazon(EXPIRY, '', 'Disabled')],
+    [amazon(EXPIRY, '', 'enabled'), true],
+    [`<Rule>${EXPIRY}</Rule>`, true],
+    [amazon('<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>')],
+    [amazon('<AbortIncompleteMultipartUpload/>')],
+    [amazon('<NoncurrentVersionExpiration/>')],
+    [amazon(transition('DEEP_ARCHIVE')), true],
+    [amazon(transition('GLACIER_IR'))],
+    [amazon(transition('TAPE')), false],
+    [amazon('<Shred/>'), false],
+    [amazon('<Shred/>', '<Prefix>other/</Prefix>')],
+    [amazon('<Expiration><Hours>1</Hours></Expiration>'), false],
+    [amazon('<Expiration><Days>soon</Days></Expiration>'), false],
+    ['<Rule/>', false],
+    ['<Policy/>', false],
+    [google('<Delete/>', age), true],
+    [google('<Delete/>', '<IsLive>true</IsLive><NumberOfNewerVersions>0</NumberOfNewerVersions>'), true],
+    [google('<Delete/>', '<MatchesPrefix><Prefix>a/</Prefix><Prefix>nas/</Prefix></MatchesPrefix>'), true],
+    [google('<Delete/>', '<MatchesPrefix><Prefix>other/</Prefix></MatchesPrefix>')],
+    [google('<Delete/>', `${age}<IsLive>false</IsLive>`)],
+    [google('<Delete/>', '<NumberOfNewerVersions>2</NumberOfNewerVersions>')],
+    [google('<Delete/>', '<DaysSinceCustomTime>1</DaysSinceCustomTime>')],
+    [google('<Delete/>', '<MatchesStorageClass>NEARLINE</MatchesStorageClass>'), false],
+    [google('<SetStorageClass>ARCHIVE</SetStorageClass>', age)],
+    [google('<Shred/>', age), false],
+    [google('', age), false],
+  ];
+  for (const [xml, ...certain] of cases) t.same(certainties(await rulesOf(xml)), certain, xml);
+});
+
 t.test('dangers are certain, and hidden settings are unknown', async (t) => {
-  const none = { isVersioned: false, rules: undefined, lock: undefined, tiering: undefined, sample: undefined };
-  const rule = (fields: Partial<LifecycleRule>) => ({ rules: [{ Status: 'Enabled' as const, ...fields }] });
-  const Expiration = { Days: 30 };
-  const noncurrent = rule({ NoncurrentVersionExpiration: { NoncurrentDays: 1 } });
-  const lock = { ObjectLockEnabled: 'Enabled', Rule: { DefaultRetention: { Days: 1 } } } as const;
+  const noncurrent = await rulesOf(amazon('<NoncurrentVersionExpiration/>'));
+  const notLive = await rulesOf(google('<Delete/>', '<IsLive>false</IsLive>'));
+  const lock = { hasLock: true, retention: { mode: 'COMPLIANCE', seconds: 1 } } as const;
+  const expiring = { 'x-amz-expiration': 'expiry-date="…", rule-id="month"' };
   const cases: [Partial<BucketSettings>, ...certain: boolean[]][] = [
     [{}],
-    [rule({ Expiration }), true],
-    [rule({ Expiration, Filter: { Prefix: 'nas/packs/0' } }), true],
-    [rule({ Expiration, Filter: { Prefix: 'nas/tmp/' } })],
-    [rule({ Expiration, Filter: { Tag: { Key: 'a', Value: 'b' } } })],
-    [rule({ Expiration, Status: 'Disabled' })],
-    [rule({ Expiration: { ExpiredObjectDeleteMarker: true } })],
-    [rule({ Transitions: [{ StorageClass: 'DEEP_ARCHIVE' }] }), true],
-    [rule({ Transitions: [{ StorageClass: 'GLACIER_IR' }] })],
-    [noncurrent],
     [{ ...noncurrent, isVersioned: true }, false],
+    [{ ...notLive, isVersioned: true }, false],
     [{ ...noncurrent, isVersioned: true, lock }],
-    [{ tiering: [{ Id: 'cold', Status: 'Enabled', Tierings: [] }] }, true],
+    [{ tiering: [{ id: 'cold', prefixes: [''] }] }, true],
     [{ rules: 'unknown', tiering: 'unknown', lock: 'unknown' }, false, false, false],
-    [{ rules: 'unknown', sample: { Expiration: 'expiry-date="…", rule-id="month"' } }, true],
-    [{ lock: 'unknown', sample: { ObjectLockMode: 'COMPLIANCE' } }, true],
+    [{ rules: 'unknown', sample: expiring }, true],
+    [{ sample: expiring }, true],
+    [{ lock: 'unknown', sample: { 'x-amz-object-lock-mode': 'COMPLIANCE' } }, true],
     [{ lock, isVersioned: 'unknown' }, true],
-    [{ lock: { ObjectLockEnabled: 'Enabled' } }, false],
+    [{ lock: { hasLock: true } }, false],
+    [{ deletesAfterRetention: 'unknown' }, false],
   ];
-  for (const [settings, ...certain] of cases) {
-    t.same(
-      risksOf({ ...none, ...settings }, 'nas/').map(({ isCertain }) => isCertain),
-      certain,
-      JSON.stringify(settings),
-    );
-  }
+  for (const [settings, ...certain] of cases) t.same(certainties(settings), certain, JSON.stringify(settings));
 });
 
 t.test("a store's refusals and listings", async (t) => {

@@ -11,8 +11,7 @@ import { check } from '../../../../src/engine/durability/check/check.js';
 import { proveLoss } from '../../../../src/engine/durability/recover/lost-file.js';
 import { Drain } from '../../../../src/engine/durability/repair/drain.js';
 import { recordEndangered } from '../../../../src/engine/durability/survey/survey.js';
-import { countDamagedBlobs } from '../../../../src/admin/monitoring/health/known-damage.js';
-import { knownLostBlobs } from '../../../../src/engine/namespace/content/known-losses.js';
+import { countUnreadable } from '../../../../src/admin/monitoring/health/unreadable-count.js';
 import { segmentPath } from '../../../../src/data/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../../src/data/storage/limits.js';
 import { TestContext } from '../job-context.js';
@@ -45,12 +44,12 @@ async function damaged(test: Test, kind: (typeof KINDS)[number], frames: readonl
 /** Returns what the health, the list of lost files, check and the proof before a salvage say. */
 async function verdicts({ rig, location }: Scene): Promise<object> {
   const { index, storage, namespace, disks } = rig;
-  const health = await countDamagedBlobs(namespace.metadataStore, storage, systemClock, new Set());
-  const listed = await knownLostBlobs({ index, storage }, systemClock);
+  const health = await countUnreadable(namespace.unreadable, systemClock, undefined, new Set());
+  const listed = await namespace.unreadable.judge({ blob: location.blob, blobOffset: 0, bytes: location.bytes });
   const { counts } = await check({ index, clock: systemClock, records: { depth: 'frames', storage } });
   return {
-    health: health.lost,
-    listed: listed.size,
+    health: health.lostBlobs,
+    listed: listed === undefined ? 0 : 1,
     checked: counts['blob-lost'] ?? 0,
     proof: await proveLoss({ storage, diskSet: disks }, location),
   };

@@ -31,7 +31,7 @@ import { MemoryStorage } from '../../namespace/memory-storage.js';
 
 const quiet = { clock: systemClock, log: () => undefined };
 
-const noDisks = { disk: () => undefined };
+const noDisks = { disk: () => undefined, members: () => [] };
 
 const collectorOf = ({ namespace, storage }: Pool): Collector => new Collector({ namespace, storage, ...quiet });
 

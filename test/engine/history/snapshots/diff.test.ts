@@ -64,7 +64,7 @@ void t.test('random changes', async (test) => {
       const lines = await checkDiff(namespace.snapshots.diff(snapshot, undefined), before, after);
       temporary += lines.filter(({ path }) => path[0]?.startsWith('.ostraka-moving')).length;
       // This is a diff with more moves than it can remember.
-      await checkDiff(differences(index, systemClock, snapshot.id, Infinity, random.below(3)), before, after);
+      await checkDiff(differences(index, systemClock, snapshot, { id: Infinity }, random.below(3)), before, after);
       before = after;
     }
   }

@@ -132,7 +132,7 @@ void t.test('a read through the saved ranges of many snapshots yields', async (t
   }
   await namespace.release(ino, handle);
   let yields = 0;
-  await new SavedState(index, oldest.id, { yield: async () => void yields++ }).extents(
+  await new SavedState(index, oldest, { yield: async () => void yields++ }).extents(
     { ino, generation: 0 },
     { start: 0, end: 100 },
   );

@@ -1,4 +1,5 @@
 /** Tests truncation on a full pool. test/long/limits/full-pool-frees.test.ts does the same through a mount. */
+import { constants } from 'node:fs';
 import t, { type Test } from 'tap';
 import { codeOf, contentOf, O_RDWR, openPool, pattern, ROOT, root, writeFile } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
@@ -13,7 +14,7 @@ async function openOnFullPool(test: Test) {
   storage.capacityBytes = 0;
   await namespace.space.refresh(true);
   test.ok(namespace.full);
-  return { namespace, ino, handle: await namespace.open(ino, O_RDWR, root) };
+  return { namespace, storage, ino, handle: await namespace.open(ino, O_RDWR, root) };
 }
 
 t.test('a file is truncated and gets a short content', async (test) => {
@@ -22,6 +23,19 @@ t.test('a file is truncated and gets a short content', async (test) => {
   await namespace.write(ino, handle, 0, Buffer.from('\n'), root);
   await namespace.flush(ino, handle);
   test.equal(String(await contentOf(namespace, ino)), '\n');
+});
+
+t.test('a write-only handle is refused before its write, for as long as the pool is full', async (test) => {
+  const { namespace, storage, ino, handle } = await openOnFullPool(test);
+  const shell = await namespace.open(ino, constants.O_WRONLY, root);
+  test.equal((await namespace.getattr(ino)).fleeting, true);
+  test.equal(await codeOf(() => namespace.getattr(ino, shell)), 'ENOSPC');
+  test.equal(await codeOf(() => namespace.getattr(ino, handle)), 'none', 'this handle may be about to read');
+  storage.capacityBytes = 2 ** 30;
+  await namespace.space.refresh(true);
+  test.equal(await codeOf(() => namespace.getattr(ino, shell)), 'none');
+  await namespace.release(ino, shell);
+  test.equal((await namespace.getattr(ino)).fleeting, false);
 });
 
 for (const [who, caller, size] of [

@@ -2,6 +2,7 @@
  * Tests the takeover of a mount by a new namespace (I4). Open files must keep working, and data lost with the old
  * namespace must never be reported as saved.
  */
+import { constants } from 'node:fs';
 import t from 'tap';
 import { seededRandom, systemClock, type Random } from '../../../../src/base/async/clock.js';
 import { COLUMNS, SlotTable } from '../../../../src/base/data/slot-table.js';
@@ -134,7 +135,7 @@ t.test(
     const pool = await openPool(t, { unsaved, clock });
     const { namespace, storage } = pool;
     const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
-    const writer = await namespace.open(ino, O_RDWR, root);
+    const writer = await namespace.open(ino, O_RDWR | constants.O_APPEND, root);
     const idle = await namespace.open(ino, O_RDWR, root);
     storage.failStores = { count: 1, code: 'EIO' };
     await namespace.write(ino, writer, 1000, pattern(30_000, 2), root);

@@ -158,7 +158,7 @@ t.test('a request that cannot fit is refused without moving data, and df counts 
   await checkRows(pool.index);
 });
 
-t.test('with disks offline, blobs are repacked only for a write that needs their space', async (t) => {
+t.test('with disks offline, complete blobs are not repacked, even for a write that needs their space', async (t) => {
   const pool = await poolOf(t, 10);
   const { namespace, storage } = pool;
   await punched(pool, 'holes', new Array<number>(9).fill(4));
@@ -168,6 +168,10 @@ t.test('with disks offline, blobs are repacked only for a write that needs their
     blobs: 0,
     obstacles: ['disks are offline, so new blobs would lack shards'],
   });
+  await t.rejects(writeFile(namespace, ROOT, 'refused', pattern(2 * BLOB, 2)), { code: 'ENOSPC' });
+
+  storage.lacking = false;
+  storage.missing = [];
   const ino = await writeFile(namespace, ROOT, 'new', pattern(2 * BLOB, 2));
   t.ok((await contentOf(namespace, ino)).equals(pattern(2 * BLOB, 2)));
   await checkRows(pool.index);

@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { DAY_MS, DAY_SECONDS } from '../../../../src/base/limits.js';
-import { choosePoint } from '../../../../src/copies/backup/choose-point.js';
+import { choosePoint } from '../../../../src/copies/backup/restore/points/choose-point.js';
 import { askHost } from '../../../admin/ask.js';
 import { BucketRig } from '../../objects/fixture.js';
 import type { PoolSettings } from '../fixture.js';
@@ -53,8 +53,8 @@ t.test('a pool without a recorded date doubts a clock that is older than itself'
 
 t.test('a point with a wrong date is not restored as an old one', async (t) => {
   const destination = {
-    points: async () => [9000, 5].map((day, at) => ({ point: String(at), at: day * DAY_SECONDS })),
+    points: async () => [9000, 5].map((day, at) => ({ point: String(at), at: day * DAY_SECONDS, files: null })),
   } as never;
   await t.rejects(choosePoint(destination, { at: 9003 * DAY_SECONDS }), /out of order/);
-  t.equal((await choosePoint(destination, {})).point, '1');
+  t.equal((await choosePoint(destination, {})).point.point, '1');
 });

@@ -3,6 +3,7 @@
  * writes at offsets based on it. The result must never be a file that no program wrote, such as zeros in place of the
  * lost data or a new end on an old beginning.
  */
+import { constants } from 'node:fs';
 import t from 'tap';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import {
@@ -21,6 +22,7 @@ import {
 
 const OLD = pattern(10_000, 1);
 const LOST_END = 30_000;
+const LOGGER = O_RDWR | constants.O_APPEND;
 
 /** A file of 10,000 bytes whose growth to 30,000 is lost. */
 async function losing(
@@ -33,7 +35,7 @@ async function losing(
   const ino = await writeFile(namespace, ROOT, 'f', OLD);
   const handle = await namespace.open(ino, flags, root);
   storage.failStores = { count: 1, code: 'EIO' };
-  const start = flags === O_RDWR ? OLD.length : 0;
+  const start = (flags & O_TRUNC) === 0 ? OLD.length : 0;
   await namespace.write(ino, handle, start, pattern(LOST_END - start, 2), root);
   test.equal(await codeOf(() => namespace.fsync(ino, handle, false)), 'EIO', 'it is lost, and told');
   test.ok((await contentOf(namespace, ino)).equals(OLD));
@@ -81,17 +83,28 @@ t.test('by another handle, a longer length, or a copied range: the same', async 
   test.ok((await contentOf(namespace, ino)).equals(OLD));
 });
 
-t.test('a program that keeps writing long after the error, such as a logger, leaves a hole', async (test) => {
+t.test('a database gets no hole, however long it continues', async (test) => {
   let laterMs = 0;
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
   const { namespace, ino, handle } = await losing(test, O_RDWR, { clock });
+  laterMs = 60_000;
+  test.equal(await codeOf(() => namespace.staleFile?.(ino)?.checkPadding(handle)), 'EIO');
+  await namespace.write(ino, handle, LOST_END, Buffer.from('frame'), root);
+  test.equal(await codeOf(() => namespace.fsync(ino, handle)), 'EIO');
+  test.ok((await contentOf(namespace, ino)).equals(OLD));
+});
+
+t.test('a program that keeps writing long after the error, such as a logger, leaves a hole', async (test) => {
+  let laterMs = 0;
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
+  const { namespace, ino, handle } = await losing(test, LOGGER, { clock });
   const append = async (by: number): Promise<string> => {
     await namespace.write(ino, by, LOST_END, Buffer.from('line'), root);
     return codeOf(() => namespace.fsync(ino, by));
   };
   test.equal(await append(handle), 'EIO', 'what was left in buffers');
   laterMs = 60_000;
-  const resumed = await namespace.open(ino, O_RDWR, root);
+  const resumed = await namespace.open(ino, LOGGER, root);
   test.equal(await append(resumed), 'EIO', 'a writer that goes by the length alone, and got no error');
   await namespace.release(ino, resumed);
   test.ok((await contentOf(namespace, ino)).equals(OLD));
@@ -108,11 +121,11 @@ t.test('a program that keeps writing long after the error, such as a logger, lea
 t.test('the kernel may pad a page only for a handle that has long known of the error', async (test) => {
   let laterMs = 0;
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
-  const { namespace, ino, handle } = await losing(test, O_RDWR, { clock });
+  const { namespace, ino, handle } = await losing(test, LOGGER, { clock });
   const pad = (by: number): Promise<string> => codeOf(() => namespace.staleFile?.(ino)?.checkPadding(by));
   test.equal(await pad(handle), 'EIO');
   laterMs = 40_000;
-  const late = await namespace.open(ino, O_RDWR, root);
+  const late = await namespace.open(ino, LOGGER, root);
   test.same([await pad(handle), await pad(late)], ['none', 'EIO']);
   laterMs = 80_000;
   test.equal(await pad(late), 'none', 'the refusal has told it');
@@ -123,8 +136,8 @@ t.test('a program that only has a log open for writing does not block it, and ge
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
   const { namespace, storage } = await openPool(test, { clock });
   const ino = await writeFile(namespace, ROOT, 'log', OLD);
-  const writer = await namespace.open(ino, O_RDWR, root);
-  const idle = await namespace.open(ino, O_RDWR, root);
+  const writer = await namespace.open(ino, LOGGER, root);
+  const idle = await namespace.open(ino, LOGGER, root);
   const append = async (at: number, line: string): Promise<string> => {
     await namespace.write(ino, writer, at, Buffer.from(line), root);
     return codeOf(() => namespace.fsync(ino, writer));
@@ -134,7 +147,7 @@ t.test('a program that only has a log open for writing does not block it, and ge
   laterMs = 20_000;
   test.equal(await append(LOST_END, 'too early'), 'EIO');
   laterMs = 40_000;
-  const late = await namespace.open(ino, O_RDWR, root);
+  const late = await namespace.open(ino, LOGGER, root);
   test.equal(await append(LOST_END, 'a writer that got no error may have written this'), 'EIO');
   laterMs = 60_000;
   test.equal(await append(LOST_END, 'he may have written it before he could be told'), 'EIO');

@@ -8,7 +8,7 @@ import { discardUnknown, finishRestore } from '../../../../src/engine/durability
 import { freeStranded } from '../../../../src/engine/durability/space/orphans.js';
 import type { Row } from '../../../../src/metadata/index/api/index-store.js';
 import type { LoanPeers } from '../../../../src/engine/namespace/api/loans.js';
-import { lostBorrowed } from '../../../../src/engine/namespace/content/known-losses.js';
+import { lostBorrowed } from '../../../../src/engine/namespace/read/unreadable-data.js';
 import { LOAN_STEP_BLOBS } from '../../../../src/engine/partitioning/limits.js';
 import { DurabilityRig } from '../../durability/rig.js';
 import { checkRows } from '../../namespace/check.js';

@@ -261,7 +261,7 @@ t.test('a conversion waits for missing disks, free space and unreadable blobs', 
   const healthy = { lacking: false, missing: [], failReads: 0, capacityBytes: storage.capacityBytes };
   const faults = [
     [{ lacking: true }, /"ARCHIVE": too few of its disks are online/],
-    [{ missing: [1] }, /would lack shards/],
+    [{ missing: [1, 2] }, /would survive fewer losses/],
     [{ failReads: Infinity }, /cannot be read/],
     [{ capacityBytes: data.length + 67_000 }, /nearly full/],
   ] as const;

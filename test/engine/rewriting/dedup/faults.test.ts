@@ -111,7 +111,7 @@ t.test('a run returns to what it has left for lack of room, once it has freed so
 t.test('unique data is not written again with fewer shards', async (t) => {
   const { pool, b } = await withDuplicate(t, partly);
   pool.storage.missing = [4, 5];
-  await t.rejects(dedup(pool), /went offline/);
+  t.match(await dedup(pool), { freedBytes: BLOB });
   pool.storage.lacking = true;
   t.match(await dedup(pool), { freedBytes: 0, leftBytes: { unhealthy: partly.length - BLOB } });
   t.same([await storedBytes(pool), partly.equals(await contentOf(pool.namespace, b))], [partly.length, true]);

@@ -46,7 +46,7 @@ class Rig {
       changes: this.#feed,
       records,
       send: (message) => new Promise((answer) => this.waiting.push({ what: describe(message), answer })),
-      negotiated: () => ({ expiresNames: true, minor: 45 }),
+      kernel: () => ({ expiresNames: true, prunes: true }),
       clock: Object.assign(Object.create(systemClock) as typeof systemClock, { sleep: () => Promise.resolve() }),
       log: (_level, text) => this.logged.push(text),
     });

@@ -3,19 +3,20 @@ import t from 'tap';
 import { PRIMED_BYTES_MAX } from '../../../../src/frontend/fuse/cache/priming.js';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { O_RDONLY, O_RDWR, O_TRUNC, pattern, root, ROOT } from '../../../engine/namespace/fixture.js';
-import { bench, message, name, words } from '../front-end-bench.js';
+import { bench, init, message, name, words } from '../front-end-bench.js';
 import { MemoryNamespace } from '../../memory-namespace.js';
 
 const CONTENT = pattern(5000, 1);
 
 /** A file that is there before the front end is. */
-async function begin(content = CONTENT) {
+async function begin(content = CONTENT, minor = 41) {
   const namespace = new MemoryNamespace();
   const { attributes, handle: writer } = await namespace.create(ROOT, 'file', 0o644, O_RDWR, root);
   const { ino } = attributes;
   await namespace.write(ino, writer, 0, content);
   await namespace.release(ino, writer);
   const { send } = bench(namespace);
+  await send(init(minor));
   const close = (file: number, handle: number): Promise<unknown> =>
     send(message(Opcode.RELEASE, file, words(handle, 0, 0, 0, 0, 0)));
   /** Opens and closes it. Resolves with what went out before the answer. */
@@ -31,6 +32,11 @@ async function begin(content = CONTENT) {
 function store(ino: number, content: Buffer): Buffer {
   return Buffer.concat([words(40 + content.length, 4, 0, 0), words(ino, 0, 0, 0, content.length, 0), content]);
 }
+
+t.test('never with a kernel that may leave old memory in the rest of the page', async (t) => {
+  const { open } = await begin(CONTENT, 40);
+  t.same(await open(), []);
+});
 
 t.test('with the first OPEN since the kernel knows it', async (t) => {
   const { ino, send, open } = await begin();

@@ -35,7 +35,7 @@ async function mounted(t: Test) {
     changes: namespace.objects.changes,
     records: new OutdatedRecords(),
     send: () => unlocked,
-    negotiated: () => undefined,
+    kernel: () => ({ expiresNames: false, prunes: false }),
   });
   const channel = new FakeChannel();
   const validity = { entrySeconds: 60, attributeSeconds: 60 };

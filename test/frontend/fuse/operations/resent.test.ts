@@ -6,6 +6,7 @@ import t from 'tap';
 import { Buffer } from 'node:buffer';
 import { FuseFrontEnd } from '../../../../src/frontend/fuse/front-end.js';
 import { MOUNT_STATE_BYTES, MountState, WRITTEN_BYTES } from '../../../../src/frontend/fuse/session/mount-state.js';
+import { deriveKernelFeatures } from '../../../../src/frontend/fuse/wire/kernel-features.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Opcode, WriteFlag } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { FakeChannel, settled } from '../fake-channel.js';
@@ -48,8 +49,7 @@ const negotiated: Negotiated = {
   kernelMinor: 45,
   names: ['SETXATTR_EXT'],
   left: ['HAS_RESEND'],
-  setxattrExtended: true,
-  expiresNames: true,
+  kernel: deriveKernelFeatures(45, ['SETXATTR_EXT'], ['HAS_RESEND']),
 };
 
 /** One daemon after the other, over what outlives them. */

@@ -13,6 +13,7 @@ import {
   WRITTEN_BYTES,
 } from '../../../../src/frontend/fuse/session/mount-state.js';
 import { CONTROL_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
+import { deriveKernelFeatures } from '../../../../src/frontend/fuse/wire/kernel-features.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Unsaved } from '../../../../src/engine/namespace/inodes/unsaved.js';
 
@@ -29,8 +30,7 @@ const negotiated: Negotiated = {
   kernelMinor: 45,
   names: ['ASYNC_READ', 'WRITEBACK_CACHE', 'SETXATTR_EXT', 'SECURITY_CTX'],
   left: ['POSIX_LOCKS', 'HAS_RESEND'],
-  setxattrExtended: true,
-  expiresNames: true,
+  kernel: deriveKernelFeatures(40, ['WRITEBACK_CACHE', 'SETXATTR_EXT'], ['HAS_RESEND']),
 };
 
 function used(memory = new ArrayBuffer(MOUNT_STATE_BYTES)): ArrayBuffer {

@@ -15,6 +15,7 @@ const versions: readonly [minor: number, kernel: string, flags: number][] = [
   [32, 'Linux 5.10', 28],
   [34, 'Linux 5.15', 30],
   [36, 'Linux 5.17', 34],
+  [37, 'Linux 6.1', 34],
   [38, 'Linux 6.3', 36],
   [40, 'Linux 6.9', 40],
   [45, 'Linux 6.18', 43],
@@ -92,6 +93,8 @@ for (const [minor, kernel, flags] of versions) {
       ),
     );
     t.equal(negotiated.kernelMinor, minor);
+    t.notOk(negotiated.names.includes('ASYNC_DIO'), 'no kernel keeps asynchronous direct writes coherent');
+    t.equal(negotiated.names.includes('WRITEBACK_CACHE'), minor >= 37, 'only a tested kernel caches writes');
     t.equal(negotiated.names.includes('SECURITY_CTX'), minor >= 38, 'from Linux 6.2 on');
 
     const made = await send(message(Opcode.CREATE, 1, Buffer.concat([words(2, 0o644, 0, 0), name('f')])));

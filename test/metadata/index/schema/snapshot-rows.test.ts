@@ -1,6 +1,7 @@
 /** Pins the bytes of the rows of snapshots. Pools store them, so they must never change. */
 import t from 'tap';
 import { DecodeError } from '../../../../src/base/data/bytes.js';
+import { decodePurge, encodePurge, purgeKey } from '../../../../src/metadata/index/schema/purge-rows.js';
 import * as rows from '../../../../src/metadata/index/schema/snapshot-rows.js';
 import { direntKey } from '../../../../src/metadata/index/schema/tables.js';
 
@@ -46,4 +47,22 @@ void t.test('saved ranges', async (test) => {
   test.throws(() => rows.decodeSavedRange({ ...golden, value: rows.encodeSavedRange(5) }), DecodeError);
   test.equal(rows.savedPackableKey(9, rows.SAVED_GENERATION + 300).toString('hex'), '4b0109071000000000012c');
   test.equal(rows.XATTRS_GENERATION, 2 ** 52 - 1);
+});
+
+void t.test('excluded directories and purges', async (test) => {
+  const partial = row('4e02012c', '010202616280010507140205ac02');
+  test.same(rows.decodeSnapshot(partial).excluded, [5, 300]);
+  test.same(rows.encodeSnapshot(rows.decodeSnapshot(partial)), partial.value);
+  const purge = {
+    id: 301,
+    phase: 'done',
+    atSeconds: 128,
+    path: ['a', '\xe4'],
+    snapshots: [300],
+    directories: [1, 5],
+  } as const;
+  const golden = row('2d02012d', '0101800104612fc3a401ac02020105');
+  test.same({ key: purgeKey(301), value: encodePurge(purge) }, golden);
+  test.same(decodePurge(golden), purge);
+  test.throws(() => decodePurge(row('2d02012d', '010300000000')), DecodeError);
 });

@@ -4,11 +4,12 @@
  */
 import { Buffer } from 'node:buffer';
 import { lengthOf } from '../../../../base/data/bytes.js';
+import { freeChunk } from '../../../../base/data/free-chunk.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../../../base/errors.js';
 import type { ListedObject } from '../../../../data/disk/object/object-client.js';
 import { StoreError, statusOf } from '../../../../data/disk/s3/failures.js';
 import type { Protection, Risk, VersionCursor, VersionedClient } from '../../../../data/disk/s3/versioned-client.js';
-import { DAMAGED_PACKS_MAX, UNREADABLE_ROUNDS } from '../../limits.js';
+import { DAMAGED_PACKS_MAX, LOCAL_READ_BYTES, READ_BYTES, UNREADABLE_ROUNDS } from '../../limits.js';
 import { Retries, type RetryOptions } from '../../transfer/retries.js';
 
 export interface ObjectOptions extends RetryOptions {
@@ -86,6 +87,19 @@ export class Objects {
 
   get protection(): Protection {
     return this.#protection;
+  }
+
+  /** The size of the pieces in which a whole object is read. */
+  get wholeReadBytes(): number {
+    return this.client.isLocal === true ? LOCAL_READ_BYTES : READ_BYTES;
+  }
+
+  /**
+   * Takes back what `read` has returned, which may be empty afterwards. Large buffers that are left to the garbage
+   * collector make it mark the whole heap. Only a directory is known to keep no reference to them.
+   */
+  release(content: Buffer): void {
+    if (this.client.isLocal === true) freeChunk(content);
   }
 
   failure(code: OperatingError['code'], message: string, hint?: string): OperatingError {

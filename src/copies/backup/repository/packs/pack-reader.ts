@@ -30,7 +30,7 @@ import {
   subtract,
 } from './pack-format.js';
 import { isWholeSize, repaired } from './parity.js';
-import { blockBytes, decodeFrames, frameOffsets, type Sealer } from './sealer.js';
+import { areFramesIntact, blockBytes, decodeFrames, frameOffsets, type Frames, type Sealer } from './sealer.js';
 
 /** One generation of a pack. A position is an offset in the bytes that it keeps. */
 export interface OpenPack extends PackIndex {
@@ -64,6 +64,16 @@ export interface Found {
 const bodyBytesOf = ({ indexBytes, offsets }: OpenPack): number => indexBytes + (offsets.at(-1) ?? 0);
 
 export const hasWholeSize = (pack: OpenPack, { bytes }: StoredObject): boolean => isWholeSize(bodyBytesOf(pack), bytes);
+
+/** Describes the frames from `first` up to `end`, and where they lie in the object. */
+function spanOf(pack: OpenPack, first: number, end: number): { frames: Frames; offset: number; bytes: number } {
+  const { key, frameBytes, offsets } = pack;
+  const from = offsets[first] ?? 0;
+  const to = offsets[end] ?? 0;
+  const contentBytes = Math.min(pack.contentBytes, end * frameBytes) - first * frameBytes;
+  const table = pack.table.subarray(2 * first, 2 * end);
+  return { frames: { key, frameBytes, first, contentBytes, table }, offset: pack.indexBytes + from, bytes: to - from };
+}
 
 /** Returns undefined for damage, and throws any other failure. */
 export function ignoreDamage(thrown: unknown): undefined {
@@ -148,36 +158,57 @@ export class PackReader {
 
   /** Reads and verifies all bytes of a generation. */
   inspect(object: PackObject): Promise<Inspection> {
+    return this.#inspecting.run(async () => this.#examine(object, await this.#readWhole(object)));
+  }
+
+  /** Works like `inspect`, but keeps none of the bytes. Returns undefined unless the generation is intact. */
+  openIfIntact(object: PackObject): Promise<OpenPack | undefined> {
     return this.#inspecting.run(async () => {
-      const stored = Buffer.alloc(Math.min(object.bytes, limits.PACK_OBJECT_BYTES_MAX));
-      for (let at = 0; at < stored.length; at += limits.READ_BYTES) {
-        const piece = await this.objects.read(object, at, Math.min(limits.READ_BYTES, stored.length - at));
-        piece?.copy(stored, at);
-      }
-
-      const { body = stored, wasIntact = true } = repaired(stored) ?? {};
-      const pack = await this.tryToOpen({ ...object, body });
-      if (pack === undefined) return { object, pack, readable: [], isIntact: false };
-      const damaged: number[] = [];
-      await this.#findDamage(pack, 0, pack.offsets.length - 1, damaged);
-
-      const isIntact =
-        wasIntact && damaged.length === 0 && body.length === bodyBytesOf(pack) && object.isArchived !== true;
-      return { object, pack, readable: subtract(pack.ranges, damaged), isIntact };
+      const stored = await this.#readWhole(object);
+      const { pack, isIntact } = await this.#examine(object, stored);
+      this.objects.release(stored);
+      return isIntact && pack !== undefined ? { ...pack, object } : undefined;
     });
   }
 
+  async #examine(object: PackObject, stored: Buffer): Promise<Inspection> {
+    const { body = stored, wasIntact = true } = repaired(stored) ?? {};
+    const pack = await this.tryToOpen({ ...object, body });
+    if (pack === undefined) return { object, pack, readable: [], isIntact: false };
+    const damaged: number[] = [];
+    await this.#findDamage(pack, body, 0, pack.offsets.length - 1, damaged);
+
+    const isIntact =
+      wasIntact && damaged.length === 0 && body.length === bodyBytesOf(pack) && object.isArchived !== true;
+    return { object, pack, readable: subtract(pack.ranges, damaged), isIntact };
+  }
+
+  /** What the repository does not return reads as zeros. */
+  async #readWhole(object: PackObject): Promise<Buffer> {
+    const { wholeReadBytes } = this.objects;
+    const bytes = Math.min(object.bytes, limits.PACK_OBJECT_BYTES_MAX);
+    let stored: Buffer | undefined;
+    for (let at = 0; at < bytes; at += wholeReadBytes) {
+      const piece = await this.objects.read(object, at, Math.min(wholeReadBytes, bytes - at));
+      if (piece?.length === bytes) return piece;
+      stored ??= Buffer.alloc(bytes);
+      piece?.copy(stored, at);
+    }
+    return stored ?? Buffer.alloc(0);
+  }
+
   /** Adds the range of each frame that is not authentic. */
-  async #findDamage(pack: OpenPack, first: number, end: number, damaged: number[]): Promise<void> {
+  async #findDamage(pack: OpenPack, body: Buffer, first: number, end: number, damaged: number[]): Promise<void> {
     const { frameBytes, positions, ranges, contentBytes } = pack;
     if ((end - first) * frameBytes <= limits.READ_BYTES) {
-      const content = await this.#fetch(pack, first, end).catch(ignoreDamage);
-      if (content !== undefined) return;
+      const { frames, offset, bytes } = spanOf(pack, first, end);
+      const isIntact = await areFramesIntact(frames, body.subarray(offset, offset + bytes));
+      if (isIntact) return;
     }
     if (end - first > 1) {
       const middle = (first + end) >>> 1;
-      await this.#findDamage(pack, first, middle, damaged);
-      return this.#findDamage(pack, middle, end, damaged);
+      await this.#findDamage(pack, body, first, middle, damaged);
+      return this.#findDamage(pack, body, middle, end, damaged);
     }
 
     const offsetOf = (position: number): number => {
@@ -275,19 +306,15 @@ export class PackReader {
 
   /** Returns the content of the frames from `first` up to `end`. */
   #fetch(pack: OpenPack, first: number, end: number): Promise<Buffer> {
-    const { object, key, frameBytes, offsets } = pack;
-    const from = offsets[first] ?? 0;
-    const to = offsets[end] ?? 0;
-    const contentBytes = Math.min(pack.contentBytes, end * frameBytes) - first * frameBytes;
+    const { object } = pack;
+    const { frames, offset, bytes } = spanOf(pack, first, end);
     return this.#reading.run(async () => {
-      const stored = await this.#get(object, pack.indexBytes + from, to - from);
-      const content = await decodeFrames(
-        { key, frameBytes, first, contentBytes, table: pack.table.subarray(2 * first, 2 * end) },
-        stored,
-      );
+      const stored = await this.#get(object, offset, bytes);
+      const content = await decodeFrames(frames, stored);
+      if (object.body === undefined) this.objects.release(stored);
       if (content === undefined) throw this.objects.damage(object.key, 'was altered');
       return content;
-    }, contentBytes);
+    }, frames.contentBytes);
   }
 
   /** Reads extents of one generation, which must be sorted. Extents that lie close together share a request. */

@@ -88,15 +88,16 @@ export function isWholeSize(bodyBytes: number, objectBytes: number): boolean {
   return false;
 }
 
-/** Either label is enough. */
+function layoutOfLabel(object: Buffer, at: number): Layout | undefined {
+  if (at < 0 || at + LABEL_BYTES > object.length) return undefined;
+  const layout = new Layout(object.readUInt32LE(at + MAGIC.length), object.readUInt8(at + MAGIC.length + 4));
+  const isPossible = layout.bodyBytes > 0 && layout.bodyBytes <= at && layout.m > 0 && layout.m <= PARITY_SHARDS_MAX;
+  return isPossible && layout.label.equals(object.subarray(at, at + LABEL_BYTES)) ? layout : undefined;
+}
+
+/** Either label is enough. Finding the first one means searching the whole body, so the last is tried before it. */
 function findLayout(object: Buffer): Layout | undefined {
-  for (const at of [object.length - LABEL_BYTES, object.indexOf(MAGIC)]) {
-    if (at < 0 || at + LABEL_BYTES > object.length) continue;
-    const layout = new Layout(object.readUInt32LE(at + MAGIC.length), object.readUInt8(at + MAGIC.length + 4));
-    const isPossible = layout.bodyBytes > 0 && layout.bodyBytes <= at && layout.m > 0 && layout.m <= PARITY_SHARDS_MAX;
-    if (isPossible && layout.label.equals(object.subarray(at, at + LABEL_BYTES))) return layout;
-  }
-  return undefined;
+  return layoutOfLabel(object, object.length - LABEL_BYTES) ?? layoutOfLabel(object, object.indexOf(MAGIC));
 }
 
 /**

@@ -69,14 +69,22 @@ export async function encodeFrames(
   return { table, stored: work.subarray(0, frameOffsets(frames)?.at(-1)) };
 }
 
+/** Decodes all frames, and puts as much of their content into `out` as it holds. */
+async function decodeInto(frames: Frames, stored: Buffer, out: Buffer): Promise<boolean> {
+  if (frames.contentBytes === 0 || frameOffsets(frames)?.at(-1) !== stored.length) return false;
+  const good = checked(await nativeIo().decodeChunks(true, shapeOf(frames), frames.table, frames.key, stored, out, 0));
+  return 2 * good === frames.table.length;
+}
+
 /** Returns undefined unless all frames are complete and authentic. */
 export async function decodeFrames(frames: Frames, stored: Buffer): Promise<Buffer | undefined> {
-  if (frames.contentBytes === 0 || frameOffsets(frames)?.at(-1) !== stored.length) return undefined;
   const content = Buffer.allocUnsafeSlow(frames.contentBytes);
-  const good = checked(
-    await nativeIo().decodeChunks(true, shapeOf(frames), frames.table, frames.key, stored, content, 0),
-  );
-  return 2 * good === frames.table.length ? content : undefined;
+  return (await decodeInto(frames, stored, content)) ? content : undefined;
+}
+
+/** Whether `decodeFrames` would succeed. It decrypts and decompresses the same, but needs no memory for the content. */
+export function areFramesIntact(frames: Frames, stored: Buffer): Promise<boolean> {
+  return decodeInto(frames, stored, Buffer.alloc(0));
 }
 
 /** Returns the size of the block that begins with these bytes, or undefined if it is impossible. */

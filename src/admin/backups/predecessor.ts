@@ -1,0 +1,33 @@
+/** Tells the operator who defines a backup that its destination holds files which this pool has not restored. */
+import { ignoreFailure } from '../../base/errors.js';
+import type { Settings } from '../../copies/backup/backup-service.js';
+import type { Work } from '../../copies/backup/common/site.js';
+import type { Host } from '../api/host.js';
+
+/**
+ * It only reads the destination. One that does not answer is left to the caller, which opens it next.
+ * @param refuses the operator wants to be asked before the backup is defined
+ * @throws OperatingError EEXIST
+ */
+export async function predecessorWarnings(
+  { backups, cluster, pool }: Host,
+  settings: Settings,
+  refuses: boolean,
+  work: Work,
+): Promise<string[]> {
+  const { name, target, whole } = settings;
+  // Partition 0 speaks for the backup of a whole cluster.
+  if (whole !== undefined && cluster?.partition !== 0) return [];
+  const { findPredecessor, predecessorText, refuseBeforeRestore, restoreAdvice } =
+    await import('../../copies/backup/restore/points/predecessor.js');
+  const finding = backups.withDestination(target, undefined, work, (opened) =>
+    findPredecessor(backups.site, opened, settings),
+  );
+  const predecessor = await finding.catch(ignoreFailure);
+  if (predecessor === undefined) return [];
+
+  const { poolName } = pool.diskSet.membership;
+  if (refuses) refuseBeforeRestore(predecessor, restoreAdvice(predecessor, poolName, whole ?? target.address));
+  const advice = restoreAdvice(predecessor, poolName, name);
+  return [`${predecessorText(predecessor)}. A run copies only what this pool has. ${advice}`];
+}

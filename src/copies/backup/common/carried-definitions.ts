@@ -1,0 +1,239 @@
+/**
+ * What a point carries apart from its tree and the accounts, as JSON. A pool that receives it keeps it with the state,
+ * for a restore.
+ */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { flag, type Infer, integer, text, texts } from '../../../base/data/schemas.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { BLOB_SHARDS_MAX, CHANGE_STEP_BYTES, MiB } from '../../../base/limits.js';
+import { COMPRESSION_LEVEL_MAX } from '../../../base/values/compression.js';
+import { decodeReceived, encodeReceived, receivedKey } from '../../../metadata/index/schema/mirror-rows.js';
+import {
+  barriersSchema,
+  identityOf,
+  quotasSchema,
+  treeSettingsSchema,
+} from '../../../engine/namespace/api/restore-plan.js';
+import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
+import { ACCOUNT_LIMITS, CLASSES_MAX } from '../../../engine/namespace/limits.js';
+import { TARGETS_MAX } from '../../../engine/objects/outbox/limits.js';
+import { barriersAbove, readSettings } from '../../../engine/history/mirrors/tree-settings.js';
+import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import { PRESENT, SavedState } from '../../../engine/history/snapshots/saved-state.js';
+import { INCLUDED_PATHS_MAX, isIncluded } from '../../../engine/namespace/api/included-paths.js';
+import type { Backup } from './definitions.js';
+import { type Site, stored } from './site.js';
+import { type Owned, partRecordOf, partRecordSchema, watchOwnership } from './part-record.js';
+
+/** With its escapes, this fits into one message of a session over ssh. */
+const DEFINITIONS_BYTES_MAX = 3 * MiB;
+
+const classSchema = v.object({
+  name: v.pipe(text, v.regex(/^[A-Z][\w-]{0,31}$/)),
+  k: integer(1, BLOB_SHARDS_MAX),
+  m: integer(0, BLOB_SHARDS_MAX),
+  compressionLevel: integer(0, COMPRESSION_LEVEL_MAX),
+  group: text,
+});
+/** Only `access` is secret. */
+const targetSchema = v.object({
+  name: text,
+  address: text,
+  buckets: texts,
+  backlogMax: integer(0),
+  access: v.optional(text),
+});
+
+const carriedSchema = v.object({
+  version: v.literal(1),
+  /** The id of the pool in which the state arose, and the path of the tree there. */
+  pool: text,
+  path: texts,
+  /** Most files had changed since this time, and the operator had not confirmed that. */
+  unconfirmedSince: v.optional(v.number()),
+  /** The tree has only these directories. */
+  included: v.optional(v.pipe(v.array(texts), v.maxLength(INCLUDED_PATHS_MAX))),
+  exclusionsId: v.optional(text),
+  /** The number of files that the guard has counted. A mirror does not know it otherwise. */
+  files: v.optional(integer(0)),
+  /** That of the tree's directory, which a full restore keeps. */
+  identity: text,
+  barriers: barriersSchema,
+  /** These two keep the grants of restored buckets from reaching new users. */
+  blocksPublicAccess: flag,
+  deletedUsers: v.pipe(texts, v.maxLength(ACCOUNT_LIMITS.userNames)),
+  settings: treeSettingsSchema,
+  ownerQuotas: quotasSchema,
+  classes: v.pipe(v.array(classSchema), v.maxLength(CLASSES_MAX)),
+  targets: v.pipe(v.array(targetSchema), v.maxLength(TARGETS_MAX)),
+  cluster: v.optional(partRecordSchema),
+});
+export type Carried = Infer<typeof carriedSchema>;
+
+/** Returns undefined if they are absent or cannot be read. */
+export function parseDefinitions(json: string | undefined): Carried | undefined {
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), carriedSchema), json, { abortEarly: true });
+  return parsed.success ? parsed.output : undefined;
+}
+
+/** Without a snapshot, it returns the live rows. */
+export function stateAt({ pool, clock }: Site, snapshot?: Snapshot): SavedState {
+  return new SavedState(pool.index, snapshot ?? PRESENT, clock, snapshot?.full);
+}
+
+/** Returns the JSON. It lacks the secrets unless they are wanted and can be sealed or opened. */
+async function encode(
+  { pool }: Site,
+  carried: Carried,
+  convert: 'seal' | 'open',
+  withSecrets: boolean,
+): Promise<string> {
+  const converted = async (access?: string): Promise<string | undefined> =>
+    withSecrets && access !== undefined ? pool.secrets[convert](access) : undefined;
+  const targets = [];
+  for (const target of carried.targets) {
+    targets.push({ ...target, access: await converted(target.access).catch(ignoreFailure) });
+  }
+  return JSON.stringify({ ...carried, targets });
+}
+
+function bounded(json: string, bytesMax: number): string {
+  return Buffer.byteLength(json) <= bytesMax ? json : refuse('E2BIG', `they take more than ${bytesMax} bytes`);
+}
+
+/** It only reads. @param owned what a partition owned when it took the snapshot; the default is what it owns now */
+export async function exportDefinitions(
+  site: Site,
+  snapshot: Snapshot,
+  path: readonly string[],
+  withSecrets: boolean,
+  owned?: Owned,
+  {
+    included,
+    massChange,
+    guard,
+    exclusionsId,
+  }: Pick<Backup, 'included' | 'massChange' | 'guard'> & Pick<Carried, 'exclusionsId'> = {},
+): Promise<string> {
+  const { metadataStore, objects, outbox } = site.pool.namespace;
+  const state = stateAt(site, snapshot);
+  const all = await readSettings(state, stored(path), metadataStore.classes, site.clock);
+  const names = included?.map(stored);
+  const isCopied = (text: string): boolean => isIncluded(names, text.split('/').slice(1));
+  const settings = {
+    ...all,
+    quotas: all.quotas.filter(([directory]) => isCopied(directory)),
+    rules: all.rules.filter((rule) => isCopied(rule.path)),
+  };
+  const isWholePool = path.length === 0 && included === undefined;
+  const named = new Set(settings.rules.flatMap(({ notification }) => notification.map(({ target }) => target)));
+  const carried: Carried = {
+    version: 1,
+    pool: site.id,
+    path: [...path],
+    included,
+    exclusionsId,
+    files: guard?.last.files,
+    unconfirmedSince: massChange?.report.since,
+    identity: identityOf((await rowAt(state, stored(path))) ?? { btime: undefined }),
+    blocksPublicAccess: site.blocksPublicAccess?.() === true,
+    deletedUsers: objects.accounts.deletedUsers().map(({ name }) => name),
+    barriers: await barriersAbove(state, stored(path)),
+    settings,
+    ownerQuotas: [...metadataStore.ownerQuotas.rows].map(([owner, { bytesMax = null, inodesMax = null }]) => [
+      owner,
+      bytesMax,
+      inodesMax,
+    ]),
+    classes: metadataStore.classes
+      .all()
+      .filter(({ number }) => number !== 0)
+      .map(({ name, k, m, compressionLevel, group }) => ({ name, k, m, compressionLevel, group })),
+    targets: outbox
+      .targets()
+      .filter(({ name, kind }) => kind !== 's3' && (isWholePool || named.has(name)))
+      .map(({ name, address, buckets, backlogMax, access }) => ({ name, address, buckets, backlogMax, access })),
+    cluster: site.cluster && (await partRecordOf(site, site.cluster, state, owned ?? watchOwnership(site)())),
+  };
+  return bounded(await encode(site, carried, 'open', withSecrets), DEFINITIONS_BYTES_MAX);
+}
+
+/**
+ * The secrets of targets go only to an encrypted repository, or together with those of the accounts. A failure becomes
+ * a note.
+ */
+export async function definitionsFor(
+  site: Site,
+  {
+    path,
+    included,
+    massChange,
+    guard,
+    exclusionsId,
+    accounts,
+    target,
+    snapshots,
+  }: Backup & Pick<Carried, 'exclusionsId'>,
+  snapshot: Snapshot,
+  notes: Set<string>,
+): Promise<Buffer | undefined> {
+  try {
+    const withSecrets = accounts || target.key?.master !== undefined;
+    const owned = snapshots.find(({ id }) => id === snapshot.id)?.owned;
+    const json = await exportDefinitions(site, snapshot, path, withSecrets, owned, {
+      included,
+      massChange,
+      guard,
+      exclusionsId,
+    });
+    return Buffer.from(json);
+  } catch (thrown) {
+    notes.add(leftOut(thrown));
+    return undefined;
+  }
+}
+
+const leftOut = (thrown: unknown): string =>
+  `The quotas, storage classes and notification rules were left out, because ${asOperatingError(thrown).message}.`;
+
+async function keyOfState(site: Site, snapshot: Snapshot, path: readonly string[]): Promise<Buffer> {
+  const directory = await rowAt(stateAt(site, snapshot), stored(path));
+  return receivedKey(directory?.ino ?? 0, snapshot.id);
+}
+
+/** Adds a sender's definitions to the row of a received state, which ends with its snapshot. Returns notes. */
+export async function keepDefinitions(
+  site: Site,
+  snapshot: Snapshot,
+  path: readonly string[],
+  json: string,
+  withSecrets: boolean,
+): Promise<string[]> {
+  try {
+    const carried = parseDefinitions(json) ?? refuse('EBADMSG', 'the receiver cannot read them');
+    const definitions = bounded(await encode(site, carried, 'seal', withSecrets), CHANGE_STEP_BYTES);
+    const key = await keyOfState(site, snapshot, path);
+    await site.pool.namespace.metadataStore.change(async (change) => {
+      const value = await change.get(key);
+      if (value !== undefined) change.put(key, encodeReceived({ ...decodeReceived({ key, value }), definitions }));
+    });
+    await site.pool.index.durable();
+    return [];
+  } catch (thrown) {
+    return [leftOut(thrown)];
+  }
+}
+
+export async function keptDefinitions(
+  site: Site,
+  snapshot: Snapshot,
+  path: readonly string[],
+  withSecrets: boolean,
+): Promise<string | undefined> {
+  const key = await keyOfState(site, snapshot, path);
+  const value = await site.pool.index.get(key);
+  if (value === undefined) return undefined;
+  const carried = parseDefinitions(decodeReceived({ key, value }).definitions);
+  return carried === undefined ? undefined : encode(site, carried, 'open', withSecrets);
+}

@@ -1,0 +1,37 @@
+/** What a backup stores in order to notice that most files have gone (../run/guard/README.md). */
+import * as v from 'valibot';
+import { count, type Infer } from '../../../base/data/schemas.js';
+
+/** A number of files, and their size. A sum of sparse files may pass 2^53. */
+const amountSchema = v.tuple([count, v.number()]);
+export type Amount = Infer<typeof amountSchema>;
+
+/** What has happened to those files of a top folder that a baseline had. */
+const lossSchema = v.object({
+  /** The inode of the folder, or of the backup's own directory for the files that lie directly in it. */
+  folder: count,
+  /** The files that have left the backup, and those that have left only this folder. */
+  gone: amountSchema,
+  moved: amountSchema,
+  /** The files whose content has gone: the old ones, and the recent ones that were rewritten or deleted. */
+  old: amountSchema,
+  rewritten: count,
+  deleted: amountSchema,
+});
+export type Loss = Infer<typeof lossSchema>;
+
+/** An earlier state of the backup's tree. All its inodes are lower than the id of its snapshot. */
+const stateSchema = v.object({ snapshot: count, atMs: v.number(), files: v.optional(count) });
+
+const baselineSchema = v.object({ ...stateSchema.entries, losses: v.array(lossSchema) });
+export type Baseline = Infer<typeof baselineSchema>;
+
+export const guardRecordSchema = v.object({
+  /** The state that was compared last. The backup keeps its snapshot. */
+  last: stateSchema,
+  /** Oldest first. Their snapshots are gone. */
+  baselines: v.array(baselineSchema),
+  /** The top folders whose recent files are rewritten all the time, and when that was last seen. */
+  busyFolders: v.array(v.object({ folder: count, atMs: v.number() })),
+});
+export type GuardRecord = Infer<typeof guardRecordSchema>;

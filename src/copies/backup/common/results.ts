@@ -1,0 +1,119 @@
+/** What transfers and checks report, as `--json` prints it. Times are in seconds since 1970. */
+import * as v from 'valibot';
+import { about, count, flag, type Infer, text, texts } from '../../../base/data/schemas.js';
+import { type MissingFiles, missingPath } from '../../../engine/namespace/api/missing-files.js';
+
+export const pointReportSchema = v.object({
+  point: about("Its number in a repository, or the name of its snapshot in the other machine's pool.", text),
+  state: about('The id of the state of the tree, which is the same wherever that is kept.', text),
+  at: about("The time of the sender's snapshot.", count),
+  bytes: about('The sum of the sizes of the files. Only a repository knows this and the next two.', v.nullable(count)),
+  added_bytes: v.nullable(count),
+  files: v.nullable(count),
+  pool: about('The id of the pool that has written it to a repository.', v.optional(v.nullable(text))),
+  paths: about('The directories of that pool which it holds. Only a repository knows them.', v.optional(texts)),
+  exclusions_id: about(
+    'Points with the same id leave out the same files, and one without leaves out none.',
+    v.optional(text),
+  ),
+  unconfirmed_since: about(
+    'Most files had vanished or changed since this time, and nobody had confirmed that.',
+    v.optional(count),
+  ),
+  purged: about("The paths that the mirror's pool has purged from it.", v.optional(texts)),
+  damaged: about("Whether the backup's last check has found it incomplete.", v.optional(flag)),
+  doubt: about(
+    'Why a restore does not take it unasked, if the points before it are better.',
+    v.optional(v.picklist(['empty', 'damaged', 'unconfirmed', 'smaller'])),
+  ),
+});
+export type PointReport = Infer<typeof pointReportSchema>;
+
+const notes = about('What the copy lacks, or what was left undone.', texts);
+
+/** The code of the failure of a transfer that has carried all files but some. */
+export const INCOMPLETE = 'ENODATA';
+
+/** The files that a transfer has not carried whole. All others have arrived. */
+export const incompleteSchema = v.object({ count, paths: about('A long list is cut off.', texts) });
+export type Incomplete = Infer<typeof incompleteSchema>;
+const incomplete = about('It is absent if no file lacks anything.', v.optional(incompleteSchema));
+
+/** Returns the field `incomplete`, if any of the lists has a file. @param others what is missing apart from files */
+export function incompleteOf(
+  top: readonly string[],
+  lists: readonly (MissingFiles | undefined)[],
+  others: readonly string[] = [],
+): { incomplete?: Incomplete } {
+  const all = lists.filter((list) => list !== undefined);
+  const paths = new Set([...others, ...all.flatMap(({ files }) => files.map((file) => missingPath(file, top)))]);
+  const total = all.reduce((sum, list) => sum + list.count - list.files.length, paths.size);
+  return total === 0 ? {} : { incomplete: { count: total, paths: [...paths] } };
+}
+
+export const sendResultSchema = v.object({
+  snapshot: text,
+  since: v.nullable(text),
+  path: text,
+  sent_bytes: count,
+  excluded: about('The directories whose contents the snapshot, and so the stream, lacks.', v.optional(texts)),
+  purged: about('The paths that were purged from the snapshot, beginning at the sent directory.', v.optional(texts)),
+  incomplete,
+});
+export type SendResult = Infer<typeof sendResultSchema>;
+
+export const receiveResultSchema = v.object({
+  into: text,
+  snapshot: about(
+    'The snapshot of this pool that holds the new state. It is empty after the restore of a plain copy.',
+    text,
+  ),
+  state_at: about("The time of the sender's snapshot.", count),
+  is_full: flag,
+  incomplete,
+  notes,
+});
+export type ReceiveResult = Infer<typeof receiveResultSchema>;
+
+export const runResultSchema = v.object({
+  snapshot: text,
+  at: count,
+  sent_bytes: count,
+  is_full: flag,
+  resumed: about('The run has first completed an interrupted transfer.', flag),
+  bucket_map: about(
+    'In a cluster: if two partitions give the same text, no key has moved between their snapshots.',
+    v.optional(text),
+  ),
+  expired_points: count,
+  repaired_objects: v.optional(count),
+  incomplete,
+  absent_paths: about("The backup's directories that the pool lacks. `incomplete` has them too.", v.optional(texts)),
+  notes,
+});
+export type RunResult = Infer<typeof runResultSchema>;
+
+export const checkResultSchema = v.object({
+  points: about('The number of points that were checked.', count),
+  read_bytes: count,
+  problems: about('It is empty if they all restore.', texts),
+  repaired_objects: v.optional(count),
+  damaged_points: about('The newest few name their files.', v.optional(v.array(v.object({ point: text, incomplete })))),
+  notes: v.optional(texts),
+});
+export type CheckResult = Infer<typeof checkResultSchema>;
+
+export const putBackResultSchema = v.object({
+  files: about('The files that are whole again.', count),
+  bytes: count,
+  incomplete,
+  notes,
+});
+export type PutBackResult = Infer<typeof putBackResultSchema>;
+
+export const serveResultSchema = v.object({
+  received: about('The snapshots that hold the new states.', texts),
+  expired_points: count,
+  downloads: count,
+});
+export type ServeResult = Infer<typeof serveResultSchema>;

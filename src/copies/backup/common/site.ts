@@ -1,0 +1,158 @@
+/** What the work of this folder needs of the pool that it runs on. */
+import type { Buffer } from 'node:buffer';
+import type { Clock, Random } from '../../../base/async/clock.js';
+import { Mutex } from '../../../base/async/mutex.js';
+import type { Uuid } from '../../../base/data/ids.js';
+import { asOperatingError, isErrno } from '../../../base/errors.js';
+import type { Log } from '../../../base/log.js';
+import { storedName } from '../../../base/printable.js';
+import { pathText } from '../../../engine/history/mirrors/tree-states.js';
+import { startsWith } from '../../../engine/history/snapshots/restore-run.js';
+import type { Exclusions } from '../../../engine/namespace/api/exclusions.js';
+import { includedState, type PathChoice } from '../../../engine/namespace/api/included-paths.js';
+import type { KeptState, MirrorStore } from '../../../engine/namespace/api/mirrors.js';
+import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
+import type { Pool } from '../../../pool/pool.js';
+import type { Meter } from './meter.js';
+
+/** The cluster of which the pool is a partition. */
+export interface SiteCluster {
+  readonly partition: number;
+  /** Returns the id of partition 0, which tells one cluster from another. */
+  id(): Promise<string>;
+  partitions(): number;
+  /** Returns the names of the buckets in the other partitions that answer. */
+  otherBuckets(): Promise<string[]>;
+  /** Returns a number that changes whenever keys change their partition. */
+  mapRevision(): Promise<number>;
+  /** Asks another partition to answer a request of the admin API by itself. */
+  ask(partition: number, request: { readonly verb: string }): Promise<unknown>;
+}
+
+export interface SiteOptions {
+  readonly cluster?: SiteCluster | undefined;
+  readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'readOnlyReason'> & {
+    readonly diskSet: { readonly membership: { readonly poolId: Uuid; readonly poolName?: string } };
+  };
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** Whether the S3 server blocks public access to all buckets. */
+  readonly blocksPublicAccess?: (() => boolean) | undefined;
+}
+
+export interface CopiedTree extends PathChoice {
+  readonly snapshots: readonly { readonly id?: number | undefined; readonly exclusions?: Exclusions | undefined }[];
+}
+
+/** One piece of work. Its signal aborts, with an OperatingError, when its command ends or the daemon stops. */
+export interface Work {
+  readonly clock: Clock;
+  readonly gauge: Meter;
+  readonly signal: AbortSignal;
+}
+
+/** Paths in this folder are names as text. This gives them the namespace's form. */
+export const stored = (path: readonly string[]): string[] => path.map(storedName);
+export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
+
+/** Whether a path is one of the directories, or lies in one. All have the form of `shown`. */
+export const isAmong = (path: string, directories: readonly string[]): boolean =>
+  directories.some((each) => each === '/' || `${path}/`.startsWith(`${each}/`));
+
+export class Site implements SiteOptions {
+  readonly pool: SiteOptions['pool'];
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly blocksPublicAccess: SiteOptions['blocksPublicAccess'];
+  readonly cluster: SiteOptions['cluster'];
+  readonly #imports = new Mutex();
+
+  constructor(options: SiteOptions) {
+    this.pool = options.pool;
+    this.clock = options.clock;
+    this.random = options.random;
+    this.log = options.log;
+    this.blocksPublicAccess = options.blocksPublicAccess;
+    this.cluster = options.cluster;
+  }
+
+  get id(): Uuid {
+    return this.pool.diskSet.membership.poolId;
+  }
+
+  /** The pool's name, for a command in a message. */
+  get name(): string {
+    return this.pool.diskSet.membership.poolName ?? 'POOL';
+  }
+
+  get mirrors(): MirrorStore {
+    return this.pool.namespace.mirrors;
+  }
+
+  states(path: readonly string[]): Promise<KeptState[]> {
+    return this.mirrors.states(this.id, stored(path));
+  }
+
+  /** Works like `states`, for what a backup copies of its directory. */
+  async statesOf({ path, included, snapshots }: CopiedTree): Promise<KeptState[]> {
+    const states = await this.states(path);
+    return states.map((kept) => {
+      const exclusions = snapshots.find(({ id }) => id === kept.snapshot.id)?.exclusions;
+      const state = includedState(kept.state, included?.map(stored), exclusions);
+      return state === kept.state ? kept : { ...kept, state, isReceived: false };
+    });
+  }
+
+  /**
+   * Returns the paths that were purged from a directory of a snapshot, beginning at that directory, if there are any.
+   */
+  purgedPaths(snapshot: Snapshot, directory: readonly string[]): string[] | undefined {
+    const top = stored(directory);
+    const inside = this.pool.namespace.purges.of(snapshot).filter(({ path }) => startsWith(path, top));
+    return inside.length === 0 ? undefined : inside.map(({ path }) => pathText(path.slice(top.length)));
+  }
+
+  async exportAccounts(): Promise<Buffer> {
+    const { exportAccounts } = await import('../transfer/accounts.js');
+    return exportAccounts(this.pool.namespace.objects.accounts);
+  }
+
+  /** Returns notes. A failure is one of them, because it must not hold up the files. */
+  async importAccounts(source: Uuid, accounts: Buffer | undefined, isWanted: boolean): Promise<string[]> {
+    if (accounts === undefined) {
+      return isWanted ? ['The copy has no accounts, because the sender did not give --accounts.'] : [];
+    }
+    if (!isWanted) {
+      return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
+    }
+    const { importAccounts } = await import('../transfer/accounts.js');
+    const receiver = {
+      accounts: this.pool.namespace.objects.accounts,
+      index: this.pool.index,
+      secrets: this.pool.secrets,
+    };
+    return this.#imports
+      .enqueue(() => importAccounts(receiver, source, accounts))
+      .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);
+  }
+
+  /**
+   * Returns false if the snapshot has to stay, because it is held or because the index may be older than the data
+   * (I14).
+   */
+  async dropSnapshot({ id, name }: Pick<Snapshot, 'id' | 'name'>): Promise<boolean> {
+    const { snapshots } = this.pool.namespace;
+    if (snapshots.get(name)?.id !== id) return true;
+    if (this.pool.namespace.gate.undecided) return false;
+    try {
+      await snapshots.delete(name);
+      return true;
+    } catch (thrown) {
+      if (isErrno(thrown, 'EPERM') || isErrno(thrown, 'EBUSY')) return false;
+      if (isErrno(thrown, 'ENOENT')) return true;
+      throw thrown;
+    }
+  }
+}

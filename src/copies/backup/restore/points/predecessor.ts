@@ -1,0 +1,136 @@
+/**
+ * Finds the pool whose files a destination holds, if the pool that is about to write there has not restored them. After
+ * the loss of a machine, the restore must come before the first run.
+ */
+import { OperatingError, refuse } from '../../../../base/errors.js';
+import { ignoreCodes } from '../../../../base/expected-errors.js';
+import { shellWord } from '../../../../base/printable.js';
+import { SUBCODES } from '../../../../base/subcodes.js';
+import { choosePaths, chosenPaths, type PathChoice } from '../../../../engine/namespace/api/included-paths.js';
+import type { Path } from '../../../../engine/namespace/api/path-store.js';
+import { rowAt } from '../../../../engine/history/mirrors/tree-states.js';
+import { stateAt } from '../../common/carried-definitions.js';
+import type { Backup } from '../../common/definitions.js';
+import type { PointReport } from '../../common/results.js';
+import { type Site, stored } from '../../common/site.js';
+import type { Destination } from '../../destinations/destination.js';
+import { isEmpty, pointText, shortId, withDoubts } from './choose-point.js';
+import { listPoints } from './list-points.js';
+
+export interface Predecessor {
+  /** The start of its id. */
+  readonly source: string;
+  /** Its newest point that has files. */
+  readonly point: PointReport;
+  /** An earlier point, perhaps of a third pool, may be the one to restore. */
+  readonly isDoubtful: boolean;
+  /** The directories that the point holds. */
+  readonly choice: PathChoice;
+}
+
+/** @param own the id of the pool that asks, if that exists yet */
+export function predecessorAmong(points: readonly PointReport[], own?: string): Predecessor | undefined {
+  const filled = withDoubts(points).filter((point) => typeof point.pool === 'string' && !isEmpty(point));
+  const point = filled.at(-1);
+  if (point === undefined || filled.some(({ pool }) => pool === own)) return undefined;
+  const paths = (point.paths ?? ['/']).map((path) => path.split('/').filter((name) => name !== ''));
+  return {
+    source: shortId(point.pool ?? ''),
+    point,
+    isDoubtful: point.doubt !== undefined,
+    choice: choosePaths(paths),
+  };
+}
+
+/** A full restore keeps the state of its point in a snapshot, and so does a mirror that was promoted. */
+async function hasReceived(site: Site, directories: readonly Path[], points: readonly PointReport[]): Promise<boolean> {
+  const ids = new Set(points.map(({ state }) => state));
+  for (const directory of directories) {
+    const states = await site.states(directory).catch(ignoreCodes('ENOENT', 'ENOTDIR'));
+    if (states?.some(({ state }) => ids.has(state.id)) === true) return true;
+  }
+  return false;
+}
+
+/** @param copied what this pool's backup copies */
+export async function findPredecessor(
+  site: Site,
+  destination: Destination,
+  copied: PathChoice,
+): Promise<Predecessor | undefined> {
+  const { points } = await listPoints(destination);
+  return unlessRestored(site, predecessorAmong(points, site.id), points, [copied.path]);
+}
+
+/** Returns a note if the destination has files of another pool that this one has not restored. */
+export async function unrestoredNotes(site: Site, destination: Destination): Promise<string[]> {
+  const { points } = await listPoints(destination);
+  const foreign = points.filter(({ pool }) => pool !== site.id);
+  const found = await unlessRestored(site, predecessorAmong(foreign), foreign, []);
+  if (found === undefined) return [];
+  return [
+    `The backup also has the files of another pool (${pointText(found.point)}). For those, add --source ${found.source}.`,
+  ];
+}
+
+async function unlessRestored(
+  site: Site,
+  found: Predecessor | undefined,
+  points: readonly PointReport[],
+  further: readonly Path[],
+): Promise<Predecessor | undefined> {
+  if (found === undefined) return undefined;
+  const directories = [...further, found.choice.path, ...chosenPaths(found.choice)];
+  const isRestored = await hasReceived(site, directories, points);
+  return isRestored ? undefined : found;
+}
+
+/** Returns the options of the restore that gives each file its old path. */
+export function restoreWords(
+  { source, isDoubtful, choice }: Predecessor,
+  into = choice.path.join('/') || '/',
+): string[] {
+  // Without a source, the restore names the candidates of all pools.
+  const whose = isDoubtful ? [] : ['--source', source];
+  // The command would take an absolute path for one of the machine, if that exists.
+  return [...whose, '--into', into];
+}
+
+export function predecessorText({ source, point }: Predecessor): string {
+  return `the destination holds the files of another pool, ${source} (${pointText(point)})`;
+}
+
+/** @param from the backup's name, or its address */
+export function restoreAdvice(predecessor: Predecessor, pool: string, from: string): string {
+  const words = ['ostraka', 'backup', 'restore', pool, '--from', from, ...restoreWords(predecessor)];
+  return `If this pool replaces that one, restore first: ${words.map(shellWord).join(' ')}`;
+}
+
+/** @throws OperatingError EEXIST */
+export function refuseBeforeRestore(predecessor: Predecessor, hint: string): never {
+  throw new OperatingError('EEXIST', predecessorText(predecessor), { hint, subcode: SUBCODES.notRestored });
+}
+
+async function hasFiles(site: Site, copied: PathChoice): Promise<boolean> {
+  for (const path of chosenPaths(copied)) {
+    const row = await rowAt(stateAt(site), stored(path)).catch(ignoreCodes('ENOTDIR'));
+    if (row?.size !== 0) return true;
+  }
+  return false;
+}
+
+/**
+ * Keeps the schedule of an empty pool from writing beside the points that it has yet to restore. The schedule tries
+ * again, so the backup begins by itself once the pool has files.
+ * @throws OperatingError EEXIST
+ */
+export async function refuseEmptyRun(site: Site, backup: Backup, destination: Destination): Promise<void> {
+  // A cluster is restored into partition 0, and the others may well stay empty.
+  const isFurtherPart = backup.whole !== undefined && site.cluster?.partition !== 0;
+  if (isFurtherPart || (await hasFiles(site, backup))) return;
+  const predecessor = await findPredecessor(site, destination, backup);
+  if (predecessor === undefined) return;
+  const advice = restoreAdvice(predecessor, site.name, backup.name);
+  // The record of a failure keeps no hint.
+  refuse('EEXIST', `this pool has no files yet, and ${predecessorText(predecessor)}. ${advice}`);
+}

@@ -1,0 +1,224 @@
+/**
+ * Decides what a restore brings back (I17). A whole point that returns to its path, or becomes a whole pool, comes with
+ * everything. Any other restore makes a plain copy, as one from a snapshot to another path does.
+ */
+import type { Buffer } from 'node:buffer';
+import { must } from '../../../base/assert.js';
+import { refuse, orElse, ignoreFailure } from '../../../base/errors.js';
+import { ownUid } from '../../../pool/config/folders.js';
+import { PUBLIC_BLOCKS } from '../../../frontend/s3/access/bucket-rules.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import {
+  identityOf,
+  ownerOfBarrier,
+  type RestorePlan,
+  type TreeSettings,
+} from '../../../engine/namespace/api/restore-plan.js';
+import { barriersAbove, directoriesOn, settingsWithin } from '../../../engine/history/mirrors/tree-settings.js';
+import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import type { Included } from '../../../engine/namespace/api/included-paths.js';
+import { accessText, admitsEveryone, admitsOnly } from '../../../engine/namespace/tree/private-paths.js';
+import { ownUsers } from '../transfer/accounts.js';
+import { type Carried, parseDefinitions, stateAt } from '../common/carried-definitions.js';
+import { type Definer, RestoredDefinitions } from './restored-definitions.js';
+import { shown, type Site, stored } from '../common/site.js';
+import type { Download } from '../destinations/destination.js';
+import { unconfirmedText } from '../common/damage-text.js';
+import { barriersInBackup, originOf } from './points/point-paths.js';
+
+/** A report has room for this many notes. */
+const NOTES_MAX = 200;
+
+export interface PlanOptions {
+  readonly into: readonly string[];
+  /** A directory or a file within the point's tree. */
+  readonly path: readonly string[];
+  readonly included?: Included;
+  /** The whole point is restored, one of its directories at a time. */
+  readonly isOneOfAll?: boolean;
+  readonly accounts: boolean;
+  /** Everything comes back as it was, wherever it goes. */
+  readonly exact: boolean;
+  readonly definer: Definer;
+}
+
+export class RestorePlanner {
+  readonly isCopy: boolean;
+  readonly notes: string[] = [];
+  readonly #carried: Carried | undefined;
+  /** The path that the restored directory or file had in its pool. */
+  readonly #origin: readonly string[];
+  readonly #isInPlace: boolean;
+
+  private constructor(
+    private readonly site: Site,
+    private readonly download: Download,
+    private readonly options: PlanOptions,
+  ) {
+    const { into, path, included, exact } = options;
+    this.#carried = parseDefinitions(download.definitions?.toString());
+    this.#origin = originOf(download, this.#carried, path);
+    this.#isInPlace = shown(into).normalize() === shown(this.#origin).normalize();
+    const isPart = options.isOneOfAll !== true && (path.length > 0 || included !== undefined);
+    this.isCopy = !exact && (isPart || (into.length > 0 && !this.#isInPlace));
+  }
+
+  /** A refusal does not wait for the data. */
+  static async open(site: Site, download: Download, options: PlanOptions): Promise<RestorePlanner> {
+    const planner = new RestorePlanner(site, download, options);
+    await planner.#destination();
+    return planner;
+  }
+
+  get #isOwn(): boolean {
+    return (this.#carried?.pool ?? this.download.outgoing.transfer.source) === this.site.id;
+  }
+
+  /**
+   * Returns the directories on the way to the new files.
+   * @throws OperatingError EINVAL if a bucket would publish those
+   */
+  async #destination(): Promise<InodeRow[]> {
+    const { into, exact } = this.options;
+    const { metadataStore } = this.site.pool.namespace;
+    const rows = await directoriesOn(metadataStore, stored(into));
+    const [bucket] = rows.map(({ ino }) => metadataStore.buckets.get(ino)).filter((each) => each !== undefined);
+    // The buckets of a restore that the pool is completing are that restore's own.
+    const isChanging = metadataStore.mirrors.changing?.directory === rows.at(-1)?.ino;
+    const wasInBucket = (bucket?.createdSeconds ?? 0) <= this.download.outgoing.transfer.target.createdSeconds;
+    if (bucket !== undefined && !exact && !isChanging && !(this.#isInPlace && this.#isOwn && wasInBucket)) {
+      refuse(
+        'EINVAL',
+        `${shown(into)} is in the bucket "${bucket.name}", whose users could read the files, ` +
+          'and whose rules could delete them',
+        'Restore into a directory that is in no bucket, or give --exact.',
+      );
+    }
+    return rows;
+  }
+
+  #note = (text: string): void => {
+    if (this.notes.length < NOTES_MAX) this.notes.push(text);
+  };
+
+  /**
+   * After a crash the pool completes a publication by itself. The accounts and the pool's definitions therefore come
+   * first, here.
+   */
+  async plan(): Promise<RestorePlan> {
+    const { site, download, options, isCopy } = this;
+    const destination = await this.#destination();
+    const accounts = await download.accounts();
+    this.notes.push(...(await site.importAccounts(download.outgoing.transfer.source, accounts, options.accounts)));
+
+    const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
+    const hasOriginals = await this.#hasOriginals();
+    const isBeside = isCopy && hasOriginals && !this.#isInPlace;
+    const original = isBeside ? await this.#original() : 0;
+    const since = this.#carried?.unconfirmedSince;
+    if (since !== undefined) this.#note(unconfirmedText(since));
+    const blocks = this.#carried?.blocksPublicAccess === true && site.blocksPublicAccess?.() !== true;
+    if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0) {
+      this.#note("The copies count against their owners' quotas until you delete them.");
+    }
+
+    const exposure = options.exact
+      ? { isExposed: false, keepers: [] }
+      : await this.#exposure(destination, hasOriginals, isBeside && original === 0);
+    const settings = isCopy ? undefined : await this.#define(strangers);
+    return {
+      isCopy,
+      original,
+      strangers,
+      publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,
+      ...exposure,
+      settings,
+    };
+  }
+
+  /** Returns true in the pool that made the point, and in one that was restored from it. */
+  async #hasOriginals(): Promise<boolean> {
+    const { path = [], identity = '' } = this.#carried ?? {};
+    const rows = await directoriesOn(stateAt(this.site), stored(path));
+    if (this.#isOwn) return true;
+    // A point without an identity may be of this tree, unless the pool holds nothing but the restore.
+    if (identity === '') return (rows[0]?.size ?? 0) > 1;
+    return rows.some((row) => identityOf(row) === identity);
+  }
+
+  /** The top of a single file is its directory. */
+  async #original(): Promise<number> {
+    const live = stateAt(this.site);
+    const path = stored(this.#origin);
+    const row = await rowAt(live, path).catch(ignoreFailure);
+    if (row === undefined) return 0;
+    const directories = await directoriesOn(live, path);
+    return directories.at(-1)?.ino ?? 0;
+  }
+
+  #strangers(sent: Buffer | undefined): Promise<string[]> {
+    const { namespace, index, secrets } = this.site.pool;
+    const { accounts } = namespace.objects;
+    return ownUsers({ accounts, index, secrets }, this.download.outgoing.transfer.source, sent).catch(
+      orElse(accounts.users().map(({ name }) => name)),
+    );
+  }
+
+  /**
+   * The files are exposed if a directory above the originals kept or keeps users out, and nothing above the new files
+   * stands for it.
+   * @param isMoved the originals are not at their path any more
+   */
+  async #exposure(
+    destination: readonly InodeRow[],
+    hasOriginals: boolean,
+    isMoved: boolean,
+  ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
+    const { site, download, options } = this;
+    const live = stateAt(site);
+    const parents = destination.slice(0, -1);
+    const top = must(destination.at(-1), 'the root');
+    const operator = ownUid();
+    if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
+
+    const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;
+    const replaced = isPrepared && !(await admitsEveryone(live, top)) ? await accessText(live, top) : undefined;
+    const present = await barriersAbove(live, stored(options.into));
+    const inBackup = barriersInBackup(download, this.#carried, options.path);
+    const aboveOriginals = hasOriginals ? await barriersAbove(live, stored(this.#origin)) : [];
+    const barriers = [...inBackup, ...aboveOriginals].filter((barrier) => !present.includes(barrier));
+    if (barriers.includes('')) {
+      this.#note(
+        'The backup does not say who could enter the directories above these files, so they count as private.',
+      );
+    }
+
+    // The owner of the top may be one of those who are kept out, unless all those directories are that user's too.
+    const owners = new Set(barriers.map(ownerOfBarrier));
+    if (replaced !== undefined) owners.add(top.uid);
+    const soleOwner = owners.size === 1 ? [...owners].filter(Number.isInteger) : [];
+    const keepers = [operator, ...soleOwner];
+    return { isExposed: isMoved || barriers.length > 0, keepers, replaced };
+  }
+
+  async #define(strangers: readonly string[]): Promise<TreeSettings | undefined> {
+    const { into, path, definer } = this.options;
+    const carried = this.#carried;
+    if (carried === undefined) {
+      this.#note(
+        'This point has no readable record of quotas, storage classes and notification rules, so none are restored.',
+      );
+      return undefined;
+    }
+
+    const definitions = new RestoredDefinitions(this.site, definer, carried, this.#note);
+    await definitions.classes();
+    await definitions.deletedUsers();
+    if (into.length === 0) {
+      await definitions.ownerQuotas(strangers);
+    } else if (carried.ownerQuotas.length > 0 && !this.#isOwn) {
+      this.#note('The quotas of users, uids and gids concern a whole pool, so only a restore into / brings them back.');
+    }
+    return definitions.targets(settingsWithin(carried.settings, stored(path)), into.length === 0);
+  }
+}

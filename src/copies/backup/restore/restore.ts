@@ -1,0 +1,221 @@
+/**
+ * Restores a point in time into a directory, which is writable afterwards. An interrupted restore continues when it is
+ * repeated.
+ */
+import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError, orElse } from '../../../base/errors.js';
+import { rowAt } from '../../../engine/history/mirrors/tree-states.js';
+import { chosenPaths, type Included } from '../../../engine/namespace/api/included-paths.js';
+import { isDirectory } from '../../../engine/namespace/api/modes.js';
+import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import { pump } from '../transfer/pump.js';
+import { choosePoint, type PointChoice } from './points/choose-point.js';
+import { unrestoredNotes } from './points/predecessor.js';
+import { RestorePlanner, type PlanOptions } from './restore-planner.js';
+import { incompleteOf, type ReceiveResult } from '../common/results.js';
+import { shown, type Site, stored, type Work } from '../common/site.js';
+import type { Destination, Download } from '../destinations/destination.js';
+import { parseDefinitions, stateAt } from '../common/carried-definitions.js';
+import { chooseParts, type OpenPart } from './partitions/choose-parts.js';
+import { joinedDownload } from './partitions/joined-download.js';
+import { partNotes } from '../common/part-record.js';
+import { refuseSeveralPaths, spelledChoice } from './points/point-paths.js';
+
+export type RestoreOptions = PointChoice &
+  PlanOptions & {
+    /** All paths of the request. One that lies inside another must exist too. */
+    readonly named?: readonly (readonly string[])[];
+  };
+
+async function refuseMirror(site: Site, into: readonly string[]): Promise<void> {
+  // A mirror would take a later state of its source in place of its files.
+  const { holds, receipt } = (await site.mirrors.at(stored(into))) ?? {};
+  if (holds !== undefined && receipt?.promotes !== true) {
+    refuse('ENOTEMPTY', `${shown(into)} is a mirror`, 'Restore into a new directory.');
+  }
+}
+
+/** Gives the paths the spellings that they have in the point. */
+async function respelled(
+  options: RestoreOptions,
+  open: (path: readonly string[]) => Promise<Download>,
+): Promise<RestoreOptions> {
+  const choice = await spelledChoice(options.named ?? chosenPaths(options), open);
+  return { ...options, ...choice };
+}
+
+export async function restore(
+  site: Site,
+  destination: Destination,
+  typed: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
+  await refuseMirror(site, typed.into);
+  const { point, notes } = await choosePoint(destination, typed);
+  const options = await respelled(typed, (path) => destination.download(point, path, false));
+  const download = await destination.download(point, options.path, options.accounts, options.included);
+  const separate = await separateDirectories(site, download, options);
+  const result =
+    separate === undefined
+      ? await receive(site, download, point.at, options, work)
+      : await receiveEach(site, (path) => destination.download(point, path, options.accounts), separate, options, work);
+  const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
+  if (cluster !== undefined) notes.push(...partNotes(cluster, stored([...path, ...options.path])));
+  const isOwnUnasked = typed.own?.pool === point.pool && typed.source === undefined && typed.point === undefined;
+  if (isOwnUnasked) notes.push(...(await unrestoredNotes(site, destination).catch(orElse([]))));
+  if (point.purged !== undefined) {
+    notes.push(`The point lacks ${point.purged.join(', ')}, which the mirror's pool has purged from it.`);
+  }
+  return { ...result, notes: [...result.notes, ...notes] };
+}
+
+/**
+ * Restores the backup of a whole cluster as one tree, in which each split bucket is whole.
+ * @param own the partition to whose points the choice refers
+ */
+export async function restoreCluster(
+  site: Site,
+  open: OpenPart,
+  own: number,
+  typed: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
+  await refuseMirror(site, typed.into);
+  refuseSeveralPaths(typed.included);
+  const parts = await chooseParts(open, own, typed);
+  const options = await respelled(typed, (path) => joinedDownload(open, parts, stored(path), false, []));
+  const notes = [...parts.notes];
+  const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
+  const oldestAt = Math.min(...parts.newest.map(({ point }) => point.at));
+  const result = await receive(site, download, oldestAt, options, work);
+  return { ...result, notes: [...result.notes, ...notes] };
+}
+
+export async function isOccupied(site: Site, path: readonly string[]): Promise<boolean> {
+  const row = await rowAt(stateAt(site), stored(path));
+  return row !== undefined && (row.size > 0 || !isDirectory(row.mode));
+}
+
+/** Returns the directories of a point with several, if they return to a common directory that has other files. */
+async function separateDirectories(site: Site, download: Download, options: RestoreOptions): Promise<Included> {
+  const { into } = options;
+  const { path = [], included } = parseDefinitions(download.definitions?.toString()) ?? {};
+  const isWhole = options.path.length === 0 && options.included === undefined;
+  if (included === undefined || !isWhole || shown(path) !== shown(into)) return undefined;
+  const isBegun = (await site.mirrors.at(stored(into))) !== undefined;
+  return !isBegun && (await isOccupied(site, into)) ? included : undefined;
+}
+
+/**
+ * It writes nothing if one of the directories has other files, and skips those that an earlier attempt has restored.
+ */
+async function receiveEach(
+  site: Site,
+  open: (path: readonly string[]) => Promise<Download>,
+  directories: NonNullable<Included>,
+  options: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
+  const hint = 'Restore into a new directory, and move the files from there.';
+  const pending: RestoreOptions[] = [];
+  for (const path of directories) {
+    const into = [...options.into, ...path];
+    await refuseMirror(site, into);
+    if (!(await isOccupied(site, into))) {
+      pending.push({ ...options, into, path, isOneOfAll: true });
+      continue;
+    }
+    const { outgoing } = await open(path);
+    const states = await site.states(into);
+    const isDone = states.some(({ state, isReceived }) => isReceived && state.id === outgoing.transfer.target.id);
+    if (!isDone) refuse('ENOTEMPTY', `${shown(into)} is not empty`, hint);
+  }
+
+  const results: ReceiveResult[] = [];
+  for (const part of pending) {
+    const download = await open(part.path);
+    results.push(await receive(site, download, download.outgoing.transfer.target.createdSeconds, part, work));
+  }
+  const last = results.at(-1) ?? refuse('ENOTEMPTY', 'an earlier restore of this point is complete', hint);
+  const gaps = results.flatMap(({ incomplete }) => incomplete ?? []);
+  const count = gaps.reduce((sum, gap) => sum + gap.count, 0);
+  return {
+    ...last,
+    ...(count > 0 && { incomplete: { count, paths: gaps.flatMap(({ paths }) => paths) } }),
+    into: shown(options.into),
+    notes: [...new Set(results.flatMap(({ notes }) => notes))],
+  };
+}
+
+async function receive(
+  site: Site,
+  download: Download,
+  at: number,
+  options: RestoreOptions,
+  work: Work,
+): Promise<ReceiveResult> {
+  const into = stored(options.into);
+  const { transfer } = download.outgoing;
+  if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
+  const planner = await RestorePlanner.open(site, download, options);
+  const incoming = await site.mirrors
+    .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
+    .catch((thrown: unknown) => explainRefusal(site, options.into, transfer, thrown));
+  const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
+    explainFailure(site, options.into, thrown),
+  );
+  return {
+    ...incompleteOf(options.into, [download.outgoing.missing, await site.mirrors.knownMissing(into)], download.damaged),
+    into: shown(options.into),
+    snapshot: planner.isCopy ? '' : snapshot.name,
+    state_at: at,
+    is_full: true,
+    notes: [...notes, ...planner.notes],
+  };
+}
+
+const abortHint = (into: readonly string[]): string =>
+  `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
+
+async function isInterrupted(site: Site, into: readonly string[]): Promise<boolean> {
+  const mirror = await site.mirrors.at(stored(into)).catch(ignoreFailure);
+  return mirror?.receipt?.phase === 'staging';
+}
+
+async function explainRefusal(
+  site: Site,
+  into: readonly string[],
+  transfer: Transfer,
+  thrown: unknown,
+): Promise<never> {
+  if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
+  if (await isInterrupted(site, into)) {
+    refuse(
+      'ENOTEMPTY',
+      `${shown(into)} has got other files since its restore was interrupted`,
+      'To continue, move them away, or repeat the command with another --into and with --exact if you need that. ' +
+        abortHint(into),
+    );
+  }
+
+  const states = await site.states(into);
+  const isDone = states.some(({ state }) => state.id === transfer.target.id);
+  const why = isDone ? ', because an earlier restore of this point is complete' : '';
+  const perhaps = isDone
+    ? ''
+    : ' If a restore was interrupted while its files were published, the pool has completed it.';
+  return refuse(
+    'ENOTEMPTY',
+    `${shown(into)} is not empty${why}`,
+    `Restore into a new directory, and move the files from there.${perhaps}`,
+  );
+}
+
+async function explainFailure(site: Site, into: readonly string[], thrown: unknown): Promise<never> {
+  const { code, message, hint = '', disk, path } = asOperatingError(thrown);
+  if (!(await isInterrupted(site, into))) throw thrown;
+  throw new OperatingError(code, message, {
+    hint: `${hint} Repeat the command to continue. ${abortHint(into)}`.trim(),
+    disk,
+    path,
+  });
+}

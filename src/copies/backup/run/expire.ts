@@ -1,0 +1,26 @@
+/** The fifth phase of a run: removes the points that the retention no longer keeps. */
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import type { Delivery } from '../destinations/destination.js';
+import type { Run } from './run.js';
+import { KnownPoints } from './vanished-points.js';
+import { Verification } from './verification.js';
+
+export function expire(run: Run, delivery: Delivery): Promise<void> {
+  return new KnownPoints(run.site, run.record, run.destination).whileRemoving(() => removeOld(run, delivery));
+}
+
+async function removeOld(run: Run, delivery: Delivery): Promise<void> {
+  const { site, record, destination, work } = run;
+  if (site.pool.namespace.gate.undecided) {
+    run.notes.add('Nothing expires until the recovery of this pool is accepted.');
+    return;
+  }
+  work.gauge.begin('expiring');
+  try {
+    run.count(await destination.expire(delivery, run.backup));
+    await new Verification(site, destination, record).afterExpiry();
+  } catch (thrown) {
+    const { code, message, hint } = asOperatingError(thrown);
+    throw new OperatingError(code, `the copy has arrived, but older points could not expire: ${message}`, { hint });
+  }
+}

@@ -1,0 +1,80 @@
+/** Sums up the losses since earlier states of a backup, and decides which of those states are remembered. */
+import type { Ino } from '../../../../engine/namespace/api/namespace.js';
+import type { Amount, Baseline, GuardRecord, Loss } from '../../common/guard-record.js';
+import * as limits from './limits.js';
+import type { LostFile } from './lost-files.js';
+
+export const plus = (a: Amount, b: Amount): Amount => [a[0] + b[0], a[1] + b[1]];
+
+export function noLoss(folder: Ino): Loss {
+  return { folder, gone: [0, 0], moved: [0, 0], old: [0, 0], rewritten: 0, deleted: [0, 0] };
+}
+
+export function sumOf(a: Loss, b: Loss): Loss {
+  return {
+    folder: a.folder,
+    gone: plus(a.gone, b.gone),
+    moved: plus(a.moved, b.moved),
+    old: plus(a.old, b.old),
+    rewritten: a.rewritten + b.rewritten,
+    deleted: plus(a.deleted, b.deleted),
+  };
+}
+
+export const lostFilesOf = ({ old, rewritten, deleted }: Loss): number => old[0] + rewritten + deleted[0];
+
+/** The losses since one baseline, to which a run adds. */
+export class Ledger {
+  readonly losses: Map<Ino, Loss>;
+
+  /**
+   * @param top the backup's directory, which also stands for the folders that are too many to name
+   * @param isLast the baseline is the state with which the run compares
+   */
+  constructor(
+    readonly baseline: Baseline,
+    private readonly top: Ino,
+    readonly isLast: boolean,
+  ) {
+    this.losses = new Map(baseline.losses.map((loss) => [loss.folder, loss]));
+  }
+
+  add(file: LostFile, nowMs: number): void {
+    if (file.ino > this.baseline.snapshot) return;
+    const hasRoom = this.losses.has(file.folder) || this.losses.size < limits.COMPARED_FOLDERS_MAX;
+    const folder = hasRoom ? file.folder : this.top;
+    const before = this.losses.get(folder) ?? noLoss(folder);
+    this.losses.set(folder, sumOf(before, { ...noLoss(folder), ...this.#countsOf(file, nowMs) }));
+  }
+
+  #countsOf({ fate, bytes, writtenMs, agedFromMs }: LostFile, nowMs: number): Partial<Loss> {
+    const one: Amount = [1, bytes];
+    if (fate === 'moved') return { moved: one };
+    const absence = fate === 'changed' ? {} : { gone: one };
+    // A file that was written since the baseline has counted then.
+    if (!this.isLast && writtenMs >= this.baseline.atMs) return absence;
+    if (nowMs - agedFromMs >= limits.OLD_AFTER_MS) return { ...absence, old: one };
+    return fate === 'deleted' ? { ...absence, deleted: one } : { ...absence, rewritten: 1 };
+  }
+
+  /** Returns the baseline to store. The smallest losses count only for the whole backup from then on. */
+  toBaseline(): Baseline {
+    const named = [...this.losses.values()].filter(({ folder }) => folder !== this.top);
+    named.sort((a, b) => lostFilesOf(b) + b.moved[0] - lostFilesOf(a) - a.moved[0]);
+    const others = named.slice(limits.FOLDERS_MAX).reduce(sumOf, this.losses.get(this.top) ?? noLoss(this.top));
+    const hasOthers = lostFilesOf(others) + others.gone[0] > 0;
+    return { ...this.baseline, losses: [...named.slice(0, limits.FOLDERS_MAX), ...(hasOthers ? [others] : [])] };
+  }
+}
+
+/** Returns the baselines for the run after the one that has sent `last`. */
+export function nextBaselines(baselines: readonly Baseline[], last: GuardRecord['last'], isNeeded = false): Baseline[] {
+  const newest = baselines.at(-1);
+  const isDue = newest === undefined || last.atMs - newest.atMs >= limits.BASELINE_INTERVAL_MS;
+  const hasGrown = (last.files ?? 0) > (1 + limits.BASELINE_GROWTH_SHARE) * (newest?.files ?? 0);
+  const all = isNeeded || isDue || hasGrown ? [...baselines, { ...last, losses: [] }] : [...baselines];
+  const kept = all.filter(({ atMs }) => last.atMs - atMs < limits.BASELINE_AGE_MS);
+  // The oldest reaches furthest back.
+  if (kept.length > limits.BASELINES_MAX) kept.splice(1, 1);
+  return kept;
+}

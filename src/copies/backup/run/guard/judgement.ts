@@ -1,0 +1,113 @@
+/** Decides whether the losses since a baseline are most of a backup, or of one of its top folders. */
+import { IdSet } from '../../../../base/data/id-set.js';
+import type { SavedTree } from '../../../../engine/history/mirrors/saved-tree.js';
+import type { Ino } from '../../../../engine/namespace/api/namespace.js';
+import type { Amount, Loss } from '../../common/guard-record.js';
+import { type Ledger, noLoss, plus, sumOf } from './baselines.js';
+import * as limits from './limits.js';
+import { isNamedFile } from './lost-files.js';
+
+/** The losses of one folder since one baseline, and what a walk of the folder has found so far. */
+interface Suspicion {
+  readonly ledger: Ledger;
+  readonly loss: Loss;
+  readonly isWhole: boolean;
+  /** The files that the baseline had too, and the newer ones. */
+  left: Amount;
+  added: Amount;
+}
+
+export interface MassLoss {
+  readonly ledger: Ledger;
+  /** It is undefined for the whole backup. */
+  readonly folder: Ino | undefined;
+  /** The number of files at the baseline, and the share of them or of their bytes that is lost. */
+  readonly files: number;
+  readonly share: number;
+  readonly isOfBytes: boolean;
+}
+
+/** Ends a walk whose outcome is certain. */
+class Cleared extends Error {}
+
+/** Returns the loss if it is one of most files. More files in `left` or `added` never turn a no into a yes. */
+function weigh({ ledger, loss, isWhole, left, added }: Suspicion): MassLoss | undefined {
+  const [files, bytes] = plus(plus(left, loss.gone), isWhole ? [0, 0] : loss.moved);
+  // In a folder that rotates, new files take the place of recent ones. A whole backup does not do so at once.
+  const offsetFiles = isWhole && ledger.isLast ? 0 : added[0];
+  const lostFiles = loss.old[0] + loss.rewritten + Math.max(0, loss.deleted[0] - offsetFiles);
+  const lostBytes = loss.old[1] + Math.max(0, loss.deleted[1] - added[1]);
+
+  const areLarge = lostFiles >= limits.FEW_FILES_MIN && lostBytes >= limits.LARGE_BYTES_MIN;
+  const areMany = lostFiles >= limits.LOST_FILES_MIN || areLarge;
+  const areMost = lostFiles > limits.LOST_FILES_SHARE * files;
+  const hasLessOld = isWhole && Math.min(loss.old[1], loss.gone[1] - added[1]) > limits.SHRUNK_BYTES_SHARE * bytes;
+  const haveMostBytes = lostBytes > limits.LOST_BYTES_SHARE * bytes || hasLessOld;
+  const isEmptied = isWhole && hasShrunk(files, files - loss.gone[0] + added[0], loss.gone[1]);
+  if (!isEmptied && !(areMany && (areMost || haveMostBytes))) return undefined;
+
+  const isOfBytes = !areMost && !isEmptied;
+  const share = isOfBytes ? lostBytes / bytes : Math.max(lostFiles, loss.gone[0] - added[0]) / files;
+  return { ledger, folder: isWhole ? undefined : loss.folder, files, share: Math.min(1, share), isOfBytes };
+}
+
+/** Whether a backup has lost most of its files, and got nothing in their place. */
+export function hasShrunk(filesBefore: number, filesAfter: number, goneBytes: number): boolean {
+  const isEnough = filesBefore - filesAfter >= limits.FEW_FILES_MIN || goneBytes >= limits.LARGE_BYTES_MIN;
+  return filesAfter < (1 - limits.LOST_FILES_SHARE) * filesBefore && isEnough;
+}
+
+export class Judgement {
+  constructor(
+    private readonly tree: SavedTree,
+    private readonly ledgers: readonly Ledger[],
+    private readonly busyFolders: ReadonlySet<Ino>,
+    private readonly signal: AbortSignal,
+  ) {}
+
+  /** Returns one loss at most for each folder, that of the whole backup first. @param folders those with new losses */
+  async find(folders: ReadonlySet<Ino>): Promise<MassLoss[]> {
+    const losses: MassLoss[] = [];
+    for (const folder of folders.size === 0 ? [] : new Set([this.tree.top, ...folders])) {
+      const found = await this.#examine(folder);
+      // An attack may have begun before the newest baseline that shows it.
+      const largest = Math.max(...found.map(({ share, files }) => share * files));
+      const chosen = found.findLast(({ share, files }) => share * files >= (1 - limits.SAME_LOSS_SHARE) * largest);
+      if (chosen !== undefined) losses.push(chosen);
+    }
+    return losses;
+  }
+
+  #suspicion(ledger: Ledger, folder: Ino): Suspicion {
+    const isWhole = folder === this.tree.top;
+    const all = isWhole ? [...ledger.losses.values()] : [ledger.losses.get(folder) ?? noLoss(folder)];
+    const isUsual = (loss: Loss): boolean => this.busyFolders.has(loss.folder) && !(isWhole && ledger.isLast);
+    const counted = all.map((loss) => (isUsual(loss) ? { ...loss, rewritten: 0 } : loss));
+    return { ledger, loss: counted.reduce(sumOf, noLoss(folder)), isWhole, left: [0, 0], added: [0, 0] };
+  }
+
+  async #examine(folder: Ino): Promise<MassLoss[]> {
+    const { tree } = this;
+    let open = this.ledgers.map((ledger) => this.#suspicion(ledger, folder)).filter(weigh);
+    const seen = new IdSet();
+    const count = async (ino: Ino): Promise<void> => {
+      this.signal.throwIfAborted();
+      seen.add(ino);
+      const { allocatedBytes } = await tree.row(ino);
+      for (const each of open) {
+        const side = ino < each.ledger.baseline.snapshot ? 'left' : 'added';
+        each[side] = plus(each[side], [1, allocatedBytes]);
+      }
+      open = open.filter(weigh);
+      if (open.length === 0) throw new Cleared();
+    };
+    if (open.length > 0 && (await tree.contains(folder))) {
+      try {
+        await tree.walk((link) => (isNamedFile(link) && !seen.has(link.ino) ? count(link.ino) : undefined), folder);
+      } catch (thrown) {
+        if (!(thrown instanceof Cleared)) throw thrown;
+      }
+    }
+    return open.flatMap((each) => weigh(each) ?? []);
+  }
+}

@@ -1,0 +1,144 @@
+/** Lists the files of one snapshot whose content a later one lacks. It reads the index, and no data. */
+import { LRUCache } from 'lru-cache';
+import type { Time } from '../../../../base/async/clock.js';
+import { IdSet } from '../../../../base/data/id-set.js';
+import { mayDiffer } from '../../../../engine/history/mirrors/content-pieces.js';
+import { directoryOf, type Link, linkOfRow, type SavedTree } from '../../../../engine/history/mirrors/saved-tree.js';
+import { type DiffDependencies, TreeDiff } from '../../../../engine/history/mirrors/tree-diff.js';
+import { sameTime } from '../../../../engine/namespace/api/file-clock.js';
+import { isDirectory, isRegular, S_IFREG } from '../../../../engine/namespace/api/modes.js';
+import type { Ino } from '../../../../engine/namespace/api/namespace.js';
+import type { NamePlace, Place, StructureChange } from '../../../../engine/namespace/api/tree-changes.js';
+import { hasName, type InodeRow } from '../../../../metadata/index/schema/inode-row.js';
+import { direntKey } from '../../../../metadata/index/schema/tables.js';
+import { CACHED_DIRECTORIES_MAX } from './limits.js';
+
+export interface LostFile {
+  /** A file that is `moved` keeps its content, but leaves its top folder. One that is `changed` keeps its inode. */
+  readonly fate: 'deleted' | 'replaced' | 'changed' | 'moved';
+  readonly folder: Ino;
+  readonly ino: Ino;
+  readonly bytes: number;
+  /** When the file got the lost content. */
+  readonly writtenMs: number;
+  /** The time from which its age counts. A rotating copy has the times of its source, but goes with its directory. */
+  readonly agedFromMs: number;
+}
+
+/** The guard counts only these, and no older versions. */
+export const isNamedFile = ({ type, place }: Link): boolean => type === S_IFREG && place.kind === 'name';
+
+export const millisecondsOf = ({ seconds, nanoseconds }: Time): number => 1000 * seconds + nanoseconds / 1e6;
+
+/** A rename or a new link advances only the change time, and a program can set the other to the future. */
+export const writtenMsOf = ({ mtime, ctime }: InodeRow): number =>
+  Math.min(millisecondsOf(mtime), millisecondsOf(ctime));
+
+/** Finds the top folder in which a directory of a tree lies. That of the tree's own directory is itself. */
+class TopFolders {
+  readonly #known = new LRUCache<Ino, Ino>({ max: CACHED_DIRECTORIES_MAX });
+
+  constructor(private readonly tree: SavedTree) {}
+
+  async of(directory: Ino): Promise<Ino> {
+    const { tree } = this;
+    if (directory === tree.top) return directory;
+    const known = this.#known.get(directory);
+    if (known !== undefined) return known;
+    const { parent } = await tree.row(directory);
+    const folder = parent === tree.top ? directory : await this.of(parent);
+    this.#known.set(directory, folder);
+    return folder;
+  }
+}
+
+export class LostFiles {
+  /** By how many files the tree has grown. */
+  growth = 0;
+  readonly #counted = new IdSet();
+  readonly #foldersBefore: TopFolders;
+  readonly #foldersAfter: TopFolders;
+
+  constructor(
+    private readonly before: SavedTree,
+    private readonly after: SavedTree,
+    private readonly onLost: (file: LostFile) => void,
+  ) {
+    this.#foldersBefore = new TopFolders(before);
+    this.#foldersAfter = new TopFolders(after);
+  }
+
+  async list(dependencies: DiffDependencies, signal: AbortSignal): Promise<void> {
+    const add = async (change: StructureChange): Promise<void> => {
+      signal.throwIfAborted();
+      if (change.kind === 'node' && isRegular(change.attributes.mode)) await this.#written(change.id, change.place);
+      if (change.kind !== 'unlink' || change.id === 0) return;
+      const row = await this.before.row(change.id);
+      if (change.isGone) await this.#gone(row, change.place);
+      else if (change.place.kind === 'name') await this.#unlinked(row, change.place);
+    };
+    await new TreeDiff(dependencies, this.before, this.after, { add, content: () => undefined }).changes();
+  }
+
+  #report(fate: LostFile['fate'], folder: Ino, row: InodeRow, writtenMs = writtenMsOf(row), createdMs = 0): void {
+    const agedFromMs = Math.max(createdMs, writtenMs);
+    this.onLost({ fate, folder, ino: row.ino, bytes: row.allocatedBytes, writtenMs, agedFromMs });
+  }
+
+  async #written(ino: Ino, place: Place): Promise<void> {
+    const { before, after } = this;
+    const old = await before.member(ino);
+    if (place.kind !== 'name') return;
+    if (old === undefined) {
+      this.growth++;
+      return;
+    }
+    const row = await after.row(ino);
+    if (!(await mayDiffer({ state: before.state, row: old }, { state: after.state, row }))) return;
+    // Of a file that keeps its modification time through a write, only the change time tells the last one.
+    const writtenMs = sameTime(old.mtime, row.mtime) ? millisecondsOf(old.ctime) : writtenMsOf(old);
+    this.#report('changed', await this.#foldersAfter.of(place.parent), old, writtenMs);
+  }
+
+  async #gone(row: InodeRow, place: Place): Promise<void> {
+    // An older version has counted when it lost its name.
+    if (!isRegular(row.mode) || place.kind !== 'name' || this.#counted.has(row.ino)) return;
+    if (row.links > 1) this.#counted.add(row.ino);
+    this.growth--;
+    const fate = (await this.#hasSuccessor(place)) ? 'replaced' : 'deleted';
+    const folder = await this.#foldersBefore.of(place.parent);
+    const hasDirectory = await this.after.contains(place.parent);
+    const createdMs = !hasDirectory && row.btime !== undefined ? millisecondsOf(row.btime) : 0;
+    this.#report(fate, folder, row, writtenMsOf(row), createdMs);
+  }
+
+  /** Returns true if a new file has the name, or the same with a further or another extension. */
+  async #hasSuccessor({ parent, name }: NamePlace): Promise<boolean> {
+    const { before, after } = this;
+    if ((await after.state.dirent(parent, name)) !== undefined) return true;
+    const stem = name.replace(/\.[^.]*$/, '');
+    for (const prefix of new Set([name, stem])) {
+      const range = { start: direntKey(parent, `${prefix}.`), end: direntKey(parent, `${prefix}/`), limit: 1 };
+      const [first] = await after.state.scan(range);
+      if (first !== undefined && linkOfRow(first).ino > before.state.id) return true;
+    }
+    return false;
+  }
+
+  /** Follows the loss of a name by an inode that stays in the tree. */
+  async #unlinked(old: InodeRow, oldPlace: NamePlace): Promise<void> {
+    const { before, after } = this;
+    if (!isDirectory(old.mode) && (!isRegular(old.mode) || old.links > 1)) return;
+    const row = await after.row(old.ino);
+    // A lifecycle rule will remove an older version, and a plain restore leaves it out.
+    if (isRegular(row.mode) && !hasName(row)) return this.#gone(old, oldPlace);
+    const place = isDirectory(row.mode) ? await after.placeOfDirectory(row.ino) : await after.placeOf(row);
+    if (place === undefined || place.kind === 'top') return;
+    const folder = await this.#foldersBefore.of(oldPlace.parent);
+    if (folder === before.top || folder === (await this.#foldersAfter.of(directoryOf(place)))) return;
+    if (!isDirectory(old.mode)) return this.#report('moved', folder, old);
+    await before.walk(async (link) => {
+      if (isNamedFile(link)) this.#report('moved', folder, await before.row(link.ino));
+    }, old.ino);
+  }
+}

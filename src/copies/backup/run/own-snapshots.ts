@@ -1,0 +1,90 @@
+/**
+ * Takes and deletes the snapshots of a backup. They do not belong to the snapshot schedule, which leaves them alone.
+ */
+import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import { presentFiles } from '../../../engine/namespace/api/present-files.js';
+import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
+import { timeName } from '../../../pool/jobs/snapshot-schedule.js';
+import { type Backup, exclusionsOf, isHeldBy } from '../common/definitions.js';
+import { watchOwnership } from '../common/part-record.js';
+import type { Site } from '../common/site.js';
+import type { Run } from './run.js';
+
+export function isOwnSnapshot({ snapshots }: Backup, snapshot: Snapshot): boolean {
+  return snapshots.some(({ name, id }) => name === snapshot.name && (id === undefined || id === snapshot.id));
+}
+
+/**
+ * A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest
+ * point (I14).
+ */
+export async function snapshotOrPresent(run: Run): Promise<Snapshot> {
+  const { pool, clock } = run.site;
+  try {
+    if (pool.readOnlyReason !== undefined) refuse('EROFS', 'the pool is read-only');
+    return await takeSnapshot(run);
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    if (code !== 'EROFS' && code !== 'ENOSPC') throw thrown;
+    if (run.work.isScheduled) refuse(code, `${message}; "ostraka backup run" copies its files without a snapshot`);
+    run.notes.add(`The present files were copied without a snapshot, and no point has expired: ${message}.`);
+    return presentFiles(clock.now());
+  }
+}
+
+export async function takeSnapshot(run: Run): Promise<Snapshot> {
+  const { site, record } = run;
+  const { snapshots } = site.pool.namespace;
+  const { cluster } = site;
+  const prefix = `backup-${run.backup.name}-`;
+  const name = prefix + timeName(site.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
+  const earlier = run.backup.snapshots;
+  run.work.signal.throwIfAborted();
+  await record.update({ snapshots: [...earlier, { name }] });
+
+  const revision = await cluster?.mapRevision().catch(ignoreFailure);
+  const ownership = watchOwnership(site);
+  const snapshot = await snapshots
+    .create(name, { needsRoom: 'index', needsFull: true })
+    .catch(async (thrown: unknown) => {
+      if (isErrno(thrown, 'EEXIST')) await record.update({ snapshots: earlier });
+      throw thrown;
+    });
+  const owned = cluster === undefined ? undefined : ownership();
+  const taken = { name, id: snapshot.id, owned, exclusions: exclusionsOf(run.backup) };
+  await record.update({ snapshots: [...earlier, taken] });
+  if (cluster !== undefined) {
+    const revisionAfter = await cluster.mapRevision().catch(ignoreFailure);
+    // Equal marks promise that no key has moved, so two partitions that cannot read the map must not agree.
+    const isKnown = revision !== undefined && revisionAfter !== undefined;
+    run.bucketMap = isKnown ? `${revision}-${revisionAfter}` : `unknown-${cluster.partition}`;
+  }
+  return snapshot;
+}
+
+/** It also keeps what the guard holds, and the snapshot with which the guard will compare. */
+export async function dropSnapshotsExcept(run: Run, kept: readonly (Snapshot | undefined)[]): Promise<void> {
+  const { site, backup } = run;
+  if (site.pool.readOnlyReason !== undefined) return;
+  const isGuarded = (each: Snapshot): boolean => each.id === backup.guard?.last.snapshot || isHeldBy(backup, each);
+  const guarded = site.pool.namespace.snapshots.all().filter(isGuarded);
+  const left = await dropOwnSnapshots(site, backup.snapshots, [...kept, ...guarded]);
+  if (left.length < backup.snapshots.length) await run.record.update({ snapshots: left });
+}
+
+/** Deletes a backup's snapshots, except the given ones, and returns those that are left. */
+export async function dropOwnSnapshots(
+  site: Site,
+  own: Backup['snapshots'],
+  kept: readonly (Snapshot | undefined)[],
+): Promise<Backup['snapshots']> {
+  const left: Backup['snapshots'][number][] = [];
+  for (const { name, id: recordedId, ...details } of own) {
+    const id = recordedId ?? site.pool.namespace.snapshots.get(name)?.id;
+    if (id === undefined) continue;
+    const isKept = kept.some((each) => each?.id === id);
+    const isDropped = !isKept && (await site.dropSnapshot({ name, id }));
+    if (!isDropped) left.push({ name, id, ...details });
+  }
+  return left;
+}

@@ -1,0 +1,158 @@
+/** The third phase of a run: transfers a snapshot, as changes since a base if it can. */
+import type { Buffer } from 'node:buffer';
+import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
+import { chosenPaths } from '../../../engine/namespace/api/included-paths.js';
+import type { KeptState, PoolOutgoing } from '../../../engine/namespace/api/mirrors.js';
+import type { MissingFiles } from '../../../engine/namespace/api/missing-files.js';
+import { isPresent } from '../../../engine/namespace/api/present-files.js';
+import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
+import type { BackupReport } from '../common/backup-report.js';
+import { definitionsFor } from '../common/carried-definitions.js';
+import { massChangeText } from '../common/damage-text.js';
+import { exclusionsIdOf } from '../common/definitions.js';
+import { shown, stored } from '../common/site.js';
+import type { Delivery } from '../destinations/destination.js';
+import { pump } from '../transfer/pump.js';
+import type { Compared } from './compare.js';
+import { expire } from './expire.js';
+import type { Run } from './run.js';
+import { evidenceOf } from './verification.js';
+
+/** The failures after which a transfer is tried once more. */
+export interface Retries {
+  /** A repository may have the base from another pool, or of a directory that was replaced. */
+  readonly withoutBase: boolean;
+  /** A full repository has room again once it has freed the data of a transfer that was given up. */
+  readonly afterExpiry: boolean;
+}
+
+export interface Sent {
+  readonly base: KeptState | undefined;
+  /** It is undefined for the present files. */
+  readonly kept: KeptState | undefined;
+  readonly outgoing: PoolOutgoing;
+  readonly delivery: Delivery;
+  /** What the destination is known to lack. */
+  readonly missing: MissingFiles;
+  readonly report: NonNullable<BackupReport['last_good']>;
+}
+
+export function outgoingOf(run: Run, snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
+  const { site, backup } = run;
+  return site.mirrors.outgoing({
+    pool: site.id,
+    snapshot,
+    path: stored(backup.path),
+    included: backup.included?.map(stored),
+    skipsAbsent: true,
+    exclusions: run.exclusionsAt(snapshot),
+    baseExclusions: base && run.exclusionsAt(base.snapshot),
+    since: base?.snapshot,
+    missing: run.missingOf(base),
+  });
+}
+
+export async function send(
+  run: Run,
+  compared: Compared,
+  first: KeptState | undefined,
+  allowed: Retries,
+): Promise<Sent> {
+  const { site, destination } = run;
+  const { snapshot } = compared;
+  const states = await site.statesOf(run.backup);
+  const kept = states.find((each) => each.snapshot.id === snapshot.id);
+  let base = first;
+  let retries = allowed;
+  for (;;) {
+    // The directory may have been replaced since the base.
+    const increment = base && (await outgoingOf(run, snapshot, base).catch(ignoreFailure));
+    const outgoing = increment ?? (await outgoingOf(run, snapshot));
+    if (kept === undefined && !isPresent(snapshot)) {
+      refuse('ENOTDIR', `${shown(run.backup.path)} is not a directory any more`);
+    }
+    const delivery = await describeDelivery(run, compared, outgoing, base);
+    const bytesBefore = destination.sentBytes;
+    try {
+      const missing = await deliver(run, outgoing, delivery);
+      const report = {
+        at: snapshot.created.seconds,
+        finished_at: site.clock.now().seconds,
+        sent_bytes: destination.sentBytes - bytesBefore,
+        is_full: increment === undefined,
+      };
+      return { base, kept, outgoing, delivery, missing, report };
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      if (error.code === 'ESTALE' && increment !== undefined && retries.withoutBase) {
+        base = undefined;
+        continue;
+      }
+      if (error.code !== 'ENOSPC') throw error;
+      // A lower --keep is the way to make room.
+      await expire(run, { ...delivery, needsRoom: true }).catch(ignoreFailure);
+      if (!retries.afterExpiry) refuseFull(run, error);
+      retries = { ...retries, afterExpiry: false };
+    }
+  }
+}
+
+/** Returns what the destination is known to lack. */
+async function deliver(run: Run, outgoing: PoolOutgoing, delivery: Delivery): Promise<MissingFiles> {
+  try {
+    const delivered = await pump(outgoing, await run.destination.incoming(delivery), 'sending', run.work);
+    run.count(delivered);
+    return delivered.missing ?? outgoing.missing;
+  } catch (thrown) {
+    // The destination has published the state, and only its answer was lost.
+    if (asOperatingError(thrown).code !== 'EALREADY') throw thrown;
+    return outgoing.missing;
+  }
+}
+
+/** The usual advice for a full destination would give up the points from before a mass change. */
+function refuseFull({ backup: { name, massChange } }: Run, error: Error): never {
+  const hint = massChangeText({ name, mass_change: massChange?.report }, 'POOL');
+  if (hint === undefined) throw error;
+  refuse('ENOSPC', `${error.message}, after most files have changed`, hint);
+}
+
+async function describeDelivery(
+  run: Run,
+  { snapshot, absentPaths, keepsAll, guard }: Compared,
+  { transfer }: PoolOutgoing,
+  base: KeptState | undefined,
+): Promise<Delivery> {
+  const { site, backup, destination, work, notes } = run;
+  if (keepsAll && (await destination.canKeepAll?.()) === false) {
+    notes.add(
+      'The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.',
+    );
+  }
+  // A mirror has no changes of its own to return, and must not make its source read-only.
+  const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
+  const included = backup.included?.filter((rest) => !absentPaths.includes(shown([...backup.path, ...rest])));
+  const exclusionsId = exclusionsIdOf(run.exclusionsAt(snapshot));
+  return {
+    transfer,
+    paths: included && chosenPaths({ path: backup.path, included }).map(shown),
+    exclusionsId,
+    unconfirmedSince: backup.massChange?.report.since,
+    evidence: evidenceOf(backup),
+    force: work.force,
+    isReturn,
+    keepsAll,
+    expiresOthers: backup.expiresOthers,
+    accounts: backup.accounts ? await exportAccounts(run) : undefined,
+    definitions: await definitionsFor(site, { ...backup, included, guard, exclusionsId }, snapshot, notes),
+    keep: keepsAll ? undefined : backup.keep,
+  };
+}
+
+/** Lost secrets must not hold up the files. */
+function exportAccounts({ site, notes }: Run): Promise<Buffer | undefined> {
+  return site.exportAccounts().catch((thrown: unknown) => {
+    notes.add(`The accounts were left out, because ${asOperatingError(thrown).message}.`);
+    return undefined;
+  });
+}

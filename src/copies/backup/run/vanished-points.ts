@@ -1,0 +1,69 @@
+/**
+ * Notices that something else has removed points from a destination. What is left there may be a valid, earlier
+ * history, so only the pool can know: it remembers the times of the points that it has last seen.
+ */
+import { ignoreFailure } from '../../../base/errors.js';
+import type { Backup, BackupRecord } from '../common/definitions.js';
+import type { PointReport } from '../common/results.js';
+import type { Site } from '../common/site.js';
+import type { Destination } from '../destinations/destination.js';
+import { KNOWN_POINTS_MAX } from '../limits.js';
+
+/** Returns how many of the known points are not among these. Two points may have the same time. */
+export function countVanished({ knownPoints, lastState }: Backup, points: readonly PointReport[]): number {
+  // A release that kept no list has at least made one point.
+  if (knownPoints === undefined) return lastState !== undefined && points.length === 0 ? 1 : 0;
+  const missing = new Map<number, number>();
+  for (const at of knownPoints) missing.set(at, (missing.get(at) ?? 0) + 1);
+  for (const { at } of points) missing.set(at, (missing.get(at) ?? 0) - 1);
+  return [...missing.values()].reduce((sum, count) => sum + Math.max(0, count), 0);
+}
+
+function hasNewPoint(known: readonly number[], points: readonly PointReport[]): boolean {
+  const newest = known.at(-1) ?? 0;
+  return points.filter(({ at }) => at >= newest).length > known.filter((at) => at >= newest).length;
+}
+
+/** Of a very long history, the oldest and the newest points are remembered. */
+function timesOf(points: readonly PointReport[]): number[] {
+  const times = points.map(({ at }) => at);
+  times.splice(KNOWN_POINTS_MAX / 2, Math.max(0, times.length - KNOWN_POINTS_MAX));
+  return times;
+}
+
+export class KnownPoints {
+  constructor(
+    private readonly site: Site,
+    private readonly record: BackupRecord,
+    private readonly destination: Pick<Destination, 'points' | 'expiresOnArrival'>,
+  ) {}
+
+  /** Records the points that have vanished since the last look, until the operator confirms that. */
+  async compare(): Promise<void> {
+    const { backup } = this.record;
+    const points = await this.destination.points();
+    const vanished = countVanished(backup, points);
+    if (vanished === 0) return;
+    if (this.destination.expiresOnArrival && hasNewPoint(backup.knownPoints ?? [], points)) return;
+    const count = (backup.vanishedPoints?.count ?? 0) + vanished;
+    const vanishedPoints = { at: this.site.clock.now().seconds, count };
+    await this.record.update({ knownPoints: timesOf(points), vanishedPoints });
+  }
+
+  /** Runs work that may remove points, and looks at them afterwards. A crash in between must raise no alert. */
+  async whileRemoving<T>(work: () => Promise<T>): Promise<T> {
+    await this.compare();
+    await this.record.update({ knownPoints: [] });
+    const result = await work().catch(async (thrown: unknown) => {
+      await this.#remember().catch(ignoreFailure);
+      throw thrown;
+    });
+    await this.#remember();
+    return result;
+  }
+
+  async #remember(): Promise<void> {
+    const points = await this.destination.points();
+    await this.record.update({ knownPoints: timesOf(points) });
+  }
+}

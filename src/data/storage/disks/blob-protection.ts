@@ -1,0 +1,48 @@
+/** Computes what a stored blob survives, and what a new one would. */
+import type { DiskNumber } from '../../../base/data/ids.js';
+import type { Location } from '../../../base/data/location.js';
+import type { Protection } from '../api/protection.js';
+import type { ClassLayout } from '../api/storage.js';
+import { shardsThatFit } from './placement.js';
+import type { Pool } from './pool.js';
+
+/** See `Storage.protectionOf`. */
+export function blobProtection(pool: Pool, location: Location, bad: readonly number[]): Protection {
+  const { k, m, shards } = location;
+  const { diskSet } = pool.options;
+  const onlineShards: number[] = [];
+  const holders = new Set<DiskNumber>();
+  const offlineDisks = new Set<DiskNumber>();
+  for (const [shard, { disk }] of shards.entries()) {
+    const isOnline = diskSet.disk(disk) !== undefined;
+    const stays = !pool.failed(disk) && disk !== diskSet.leaving;
+    if (stays && !isOnline) offlineDisks.add(disk);
+    if (bad.includes(shard)) continue;
+    if (isOnline) onlineShards.push(shard);
+    if (stays) holders.add(disk);
+  }
+  const onlineHolders = [...holders].filter((disk) => !offlineDisks.has(disk));
+  return {
+    m,
+    spare: holders.size - k,
+    onlineSpare: onlineHolders.length - k,
+    zoneExcess: countZoneExcess(pool, location, holders),
+    onlineShards,
+    offlineDisks: [...offlineDisks],
+  };
+}
+
+function countZoneExcess(pool: Pool, location: Location, holders: ReadonlySet<DiskNumber>): number {
+  const zoned = [...holders].map((disk) => pool.zoneOf(disk));
+  if (zoned.every(({ zone }) => zone === undefined)) return 0;
+  const limit = pool.zoneLimit(location.k, location.m, pool.classes.disksFor(location));
+  return zoned.length - shardsThatFit(zoned, limit);
+}
+
+/** See `Storage.protectionOfNewBlob`. */
+export function newBlobProtection(pool: Pool, layout: ClassLayout): Protection {
+  const shards = pool.placeableShards(layout);
+  const spare = shards - layout.k;
+  const onlineShards = Array.from({ length: shards }, (_, shard) => shard);
+  return { m: layout.m, spare, onlineSpare: spare, zoneExcess: 0, onlineShards, offlineDisks: [] };
+}

@@ -1,0 +1,65 @@
+/**
+ * The table of what differs between kernels. Every row follows from the negotiated version and flags, because
+ * distributions backport changes, and the name of a release says little. No other file compares versions.
+ * docs/reference/kernels.md describes the effects.
+ */
+import type { InitFlagName } from './protocol.js';
+
+/** Linux 6.1.0. No older kernel is tested. */
+const TESTED_MINOR_MIN = 37;
+
+export interface KernelFeatures {
+  /** The kernel may use its write-back cache. An untested one sends each write at once, and accepts our sizes. */
+  readonly isTested: boolean;
+  /** The write-back cache is on, so the kernel keeps the sizes and times of files, and ignores ours. */
+  readonly ownsSizes: boolean;
+  /** Linux 5.13: SETXATTR carries eight bytes more. */
+  readonly extendsSetxattr: boolean;
+  /** Linux 6.2, and later builds of 6.1: we can decode the security contexts of a new inode. */
+  readonly sendsContexts: boolean;
+  /**
+   * Linux 6.2, and later builds of 6.1: a name can be marked as expired. Older kernels can only drop it, which unmounts
+   * anything mounted below it.
+   */
+  readonly expiresNames: boolean;
+  /** Linux 6.9: the kernel repeats the requests that a dead daemon left unanswered. */
+  readonly resends: boolean;
+  /**
+   * Linux 6.12: FUSE_NOTIFY_STORE clears the rest of a file's last page. Some older kernels leave old memory there,
+   * which becomes content when the file grows.
+   */
+  readonly clearsStoredPages: boolean;
+  /**
+   * Linux 6.16: an invalidation waits for the pages that are being written back. Older kernels send copies of them, and
+   * regard the originals as clean (../cache/write-back-barrier.ts).
+   */
+  readonly awaitsWriteBack: boolean;
+  /** Linux 6.18: FUSE_NOTIFY_PRUNE drops an unused inode. Older kernels drop it only with its last name. */
+  readonly prunes: boolean;
+}
+
+/**
+ * @param minor the minor version of the protocol in use
+ * @param accepted the flags that are on
+ * @param declined the other flags that the kernel has offered
+ */
+export function deriveKernelFeatures(
+  minor: number,
+  accepted: readonly InitFlagName[],
+  declined: readonly InitFlagName[],
+): KernelFeatures {
+  return {
+    isTested: minor >= TESTED_MINOR_MIN,
+    ownsSizes: accepted.includes('WRITEBACK_CACHE'),
+    extendsSetxattr: accepted.includes('SETXATTR_EXT'),
+    sendsContexts: minor >= 38,
+    expiresNames: minor >= 38 || declined.includes('HAS_EXPIRE_ONLY'),
+    resends: declined.includes('HAS_RESEND'),
+    clearsStoredPages: minor >= 41,
+    awaitsWriteBack: minor >= 44,
+    prunes: minor >= 45,
+  };
+}
+
+/** What a connection offers before INIT. */
+export const NO_KERNEL_FEATURES = deriveKernelFeatures(0, [], []);

@@ -1,0 +1,17 @@
+/** Says what a snapshot lacks on purpose. */
+import type { ListedSnapshot } from '../../admin/snapshots/reports.js';
+import { formatTime } from '../ui/format.js';
+import { shownName } from './names.js';
+
+const PURGED = { running: 'is being purged', done: 'was purged', incomplete: 'was purged in part' } as const;
+
+/** Returns an empty text if the snapshot is complete. */
+export function gapsText(snapshot: ListedSnapshot | undefined): string {
+  const { excluded = [], purges = [] } = snapshot ?? {};
+  const sentences = excluded.map((path) => `The contents of ${shownName(path)} are excluded from this snapshot.`);
+  for (const { path, at, state } of purges) {
+    const subject = path === null ? 'An unknown path' : shownName(path);
+    sentences.push(`${subject} ${PURGED[state]} from this snapshot${path === null ? '' : ` (${formatTime(at)})`}.`);
+  }
+  return sentences.join(' ');
+}

@@ -1,0 +1,89 @@
+/** Lists the versions that a file has in the snapshots, with a download and a restore for each. */
+import { useState } from 'preact/hooks';
+import type { FileVersionReport } from '../../admin/snapshots/history.js';
+import { readHistory } from '../api/history.js';
+import { Button } from '../ui/button.js';
+import { formatBytes, formatTime, plural } from '../ui/format.js';
+import { Badge } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Loaded } from '../ui/states.js';
+import { Table, type Column } from '../ui/table.js';
+import { RestoreDialog } from './change-dialogs.js';
+import { exactPath, type Path } from './names.js';
+import { poolSource } from './pool-source.js';
+import type { Item } from './source.js';
+
+const COLUMNS: readonly Column<FileVersionReport>[] = [
+  {
+    header: 'Modified',
+    cell: ({ modified_at: modified, is_present: isPresent, is_damaged: isDamaged }) => (
+      <>
+        {formatTime(modified)} {isPresent && <Badge tone="good">Current</Badge>}{' '}
+        {isDamaged && <Badge tone="warning">Damaged</Badge>}
+      </>
+    ),
+  },
+  {
+    header: 'Snapshot',
+    cell: ({ last, snapshots }) => (
+      <span class="break">
+        {last?.name ?? 'None yet'}
+        {snapshots > 1 && <span class="muted"> and {plural(snapshots - 1, 'older one')}</span>}
+      </span>
+    ),
+  },
+  { header: 'Size', align: 'right', cell: ({ type, size }) => (type === 'file' ? formatBytes(size) : type) },
+];
+
+export function History({ path, onChanged }: { readonly path: Path; readonly onChanged: () => void }) {
+  const [restored, setRestored] = useState<Item | undefined>(undefined);
+  const load = useLoad(
+    (signal) => readHistory({ verb: 'snapshot-versions', ...exactPath(path) }, signal),
+    [path.join('/')],
+  );
+  const itemOf = ({ type, last, is_present: isPresent }: FileVersionReport): Item => ({
+    view: { path: path.slice(0, -1), snapshot: isPresent ? undefined : last?.name, deleted: false },
+    folder: {},
+    entry: { name: path.at(-1) ?? '', type },
+  });
+  const actions = (version: FileVersionReport) => (
+    <>
+      {!version.is_present && (
+        <Button small icon="history" onClick={() => setRestored(itemOf(version))}>
+          Restore
+        </Button>
+      )}
+      {version.type === 'file' && (
+        <Button
+          small
+          variant="ghost"
+          icon="download"
+          label="Download this version"
+          href={poolSource.url(itemOf(version))}
+          download=""
+        />
+      )}
+    </>
+  );
+  const closeRestore = () => {
+    setRestored(undefined);
+    load.reload();
+    onChanged();
+  };
+  return (
+    <>
+      <Loaded load={load}>
+        {({ items }) => (
+          <Table
+            label="History"
+            columns={COLUMNS}
+            rows={[...items].reverse()}
+            rowKey={({ last }) => last?.name ?? ''}
+            actions={actions}
+          />
+        )}
+      </Loaded>
+      {restored !== undefined && <RestoreDialog item={restored} onClose={closeRestore} />}
+    </>
+  );
+}
