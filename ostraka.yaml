@@ -1,4 +1,6 @@
 # compose.yaml gives this file to "ostraka server --config". docs/guides/apply.md describes it.
+prune: true
+
 buckets:
   uploads:
     private: true

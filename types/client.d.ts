@@ -65,7 +65,7 @@ export interface Operations {
       health: "good" | "degraded" | "endangered" | "failing" | "unknown";
       /** Why the pool is not healthy, the worst problem first. */
       problems: ReadonlyArray<{
-        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
+        code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup" | "config";
         /** The health that this problem alone would give the pool. */
         health: "degraded" | "endangered" | "failing";
         message: string;
@@ -1490,7 +1490,7 @@ export interface Operations {
         error: string | null;
         /** The worst few. The status of the partition has all. */
         problems: ReadonlyArray<{
-          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup";
+          code: "daemon-dead" | "destroyed" | "detached" | "etcd-rolled-back" | "read-only" | "sync-failed" | "no-quorum" | "voter" | "too-few-disks" | "too-little-parity" | "disks-missing" | "disk-offline" | "disk-failed" | "disk-unresponsive" | "disk-read-only" | "store-unsuitable" | "disk-full" | "no-inodes" | "pool-full" | "state-folder" | "blobs-lost" | "blobs-unreadable" | "blobs-endangered" | "index-damaged" | "scrub-damage" | "scrub-late" | "check-damage" | "s3" | "audit" | "secrets-lost" | "service" | "target" | "undecided" | "no-backup" | "config";
           /** The health that this problem alone would give the pool. */
           health: "degraded" | "endangered" | "failing";
           message: string;
@@ -5032,6 +5032,8 @@ export interface Operations {
         gid: number;
         policies: ReadonlyArray<string>;
         groups: ReadonlyArray<string>;
+        /** `ostraka server` sets this user up from its variables. */
+        server_root?: boolean;
       }>;
       /** The value of `after` for the next page, or null. */
       next: string | null;
@@ -5906,7 +5908,57 @@ export interface Operations {
       restricted?: boolean;
     };
   };
-  /** Look up or record the digests of what "ostraka apply" has applied. */
+  /** Compare the entries of a file with the pool and its record, and apply them. */
+  'apply-config': {
+    request: {
+      /** The entries that "ostraka apply" reads from a file: JSON, with gzip, in base64. */
+      contents: string;
+      /** Removes the entries that the file no longer has. The default is false. */
+      prune?: boolean;
+      /** The default is false. */
+      dryRun?: boolean;
+      /** A server is starting, so only the changes of the file are applied. The default is false. */
+      atStart?: boolean;
+      /** In a cluster: the partition whose settings and schedule are meant, or `all`. The default is 0. */
+      partition?: "all" | number;
+    };
+    answer: {
+      items: ReadonlyArray<{
+        /** `changed`: the action was done, or would be. `skipped`: it was left out on purpose. `failed`: the pool has refused it. `left-over`: pruning would do it. `kept`: pruning does not, and the file no longer manages the entry. `warning`: only `reason` matters. */
+        outcome: "changed" | "skipped" | "failed" | "left-over" | "kept" | "warning";
+        state?: "created" | "changed" | "drifted" | "left-over";
+        /** The line of the file. A left-over has none. */
+        line?: number;
+        subject: string;
+        action: string;
+        /** Whole sentences. For a left-over, they say what it still does. */
+        reason?: string;
+        /** The error code of a failure. */
+        code?: string;
+      }>;
+      state: {
+        /** The entries of the file, and the left-overs. */
+        total: number;
+        examined: number;
+        unchanged: number;
+        /** A server must not serve the pool with this result. */
+        stops_server: boolean;
+      };
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Fetch the next page of apply-config. */
+  'apply-more': {
+    request: Record<string, never>;
+    answer: {
+      items: ReadonlyArray<unknown>;
+      state: unknown;
+      /** True for the last page. */
+      done: boolean;
+    };
+  };
+  /** Look up or record the digests that "ostraka apply" of release 0.5 keeps. */
   'apply-record': {
     request: {
       facts: ReadonlyArray<string>;
@@ -6089,6 +6141,8 @@ export interface Operations {
   'bucket-show': {
     request: {
       name: string;
+      /** Adds `empty` to the answer. */
+      checkEmpty?: boolean;
     };
     answer: {
       bucket: string;
@@ -6158,6 +6212,8 @@ export interface Operations {
         /** When the oldest was started, or null if there is none. */
         oldest_at: number | null;
       };
+      /** The bucket lies in one partition, and has no object, version or upload. */
+      empty?: boolean;
     };
   };
   /** Change a bucket; omitted fields keep their values. */

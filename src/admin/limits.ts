@@ -53,7 +53,17 @@ export const PASSWORD_BYTES = { min: 8, max: 256 } as const;
 /** The sign-ins that wait for the hash of their password. They take a second together. */
 export const PASSWORD_CHECKS_MAX = 8;
 
-/** Each of the two digests in a fact of `ostraka apply` has 48 bits, in base64url. */
+/** The entries of one file of `ostraka apply`, which are enough for about two thousand users. */
+export const FILE_ENTRIES_MAX = 10_000;
+/** The JSON of those entries, with their policies. Compressed, it must fit into one request. */
+export const FILE_CONTENTS_BYTES_MAX = 16 * 1024 * 1024;
+export const PACKED_CONTENTS_BYTES_MAX = 750 * 1024;
+/** The earlier secrets of a key that no file brings back. */
+export const PAST_SECRETS_MAX = 10;
+/** The subjects that the pool's health names when a start has not applied its whole file. */
+export const UNAPPLIED_NAMES_MAX = 5;
+
+/** Each of the two digests in a fact of `ostraka apply` of release 0.5 has 48 bits, in base64url. */
 export const FACT_HALF_CHARACTERS = 8;
 /** The facts of one file, which are enough for about a thousand users. */
 export const FILE_FACTS_MAX = 5000;

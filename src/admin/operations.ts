@@ -2,7 +2,6 @@
 import type * as v from 'valibot';
 import type { Infer, Frozen } from '../base/data/schemas.js';
 import { accessOperations } from './access/operations.js';
-import { applyRecordOperation } from './accounts/apply-record.js';
 import { groupOperations } from './accounts/groups.js';
 import { keyOperations } from './accounts/keys.js';
 import { policyOperations } from './accounts/policies.js';
@@ -10,6 +9,7 @@ import { roleOperations } from './accounts/roles.js';
 import { userOperations } from './accounts/users.js';
 import type { Operation, Parsed } from './api/operation.js';
 import { OperationTable } from './api/table.js';
+import { applyOperations } from './apply/operations.js';
 import { backupOperations } from './backups/operations.js';
 import { bucketOperations } from './buckets/operations.js';
 import { classOperations } from './classes/operations.js';
@@ -62,7 +62,7 @@ const ALL = [
   ...ssoOperations,
   ...policyOperations,
   ...keyOperations,
-  applyRecordOperation,
+  ...applyOperations,
   ...accessOperations,
   ...bucketOperations,
   ...versionOperations,

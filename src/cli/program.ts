@@ -140,6 +140,10 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Verb>>>> = {
       summary: 'set up buckets and users from a YAML file',
       load: () => import('./commands/apply/apply.js').then(({ apply }) => apply),
     },
+    config: {
+      summary: 'write that file for an existing pool',
+      load: () => import('./commands/apply/config-export.js').then(({ config }) => config),
+    },
     bucket: {
       summary: 'manage buckets',
       load: () => import('./commands/s3/bucket.js').then(({ bucket }) => bucket),

@@ -14,13 +14,15 @@
 import { rm } from 'node:fs/promises';
 import { Deferred } from '../base/async/waiting.js';
 import { ControlAudit } from '../admin/api/control-audit.js';
-import type { Service } from '../admin/api/host.js';
+import type { Host, Service } from '../admin/api/host.js';
 import type { Call } from '../admin/api/operation.js';
 import { Tasks } from '../admin/api/paged-task.js';
+import { settleInterruptedApply } from '../admin/apply/interrupted.js';
 import { checkNewDisk } from '../admin/disks/new-disk.js';
 import { operations } from '../admin/operations.js';
 import { ControlServer } from '../admin/socket/control-server.js';
 import { stayReachable } from '../admin/socket/reachable.js';
+import { checkDelegatedCall } from '../admin/tokens/delegated.js';
 import { scopeNames } from '../admin/tokens/scope.js';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
@@ -157,6 +159,13 @@ export class Daemon {
         if (front === undefined) return runLocally(call);
         return front.control(call, (request) => runLocally({ ...call, request }));
       });
+    const send: Host['send'] = async (request, origin, partition) => {
+      const call = { ...table.parse(request), ...origin };
+      await checkDelegatedCall(pool.index, table, call);
+      if (front === undefined) return control(call);
+      const node = await front.node.clientOf(partition, origin);
+      return node.forward(call.request);
+    };
     const status = (): Promise<StatusReport> => this.status();
     const mounted = (): Mount | undefined => this.#session.mount;
     const isTimed = (): Promise<boolean> => hasScrubTimer(definition.name, front?.partition);
@@ -182,6 +191,7 @@ export class Daemon {
       metrics: monitoring,
       cluster: front,
       status,
+      send,
       operator,
       isServer: definition.server !== undefined,
       folders,
@@ -194,6 +204,7 @@ export class Daemon {
       checkNewDisk,
       hidesFiles: () => this.#session.hidesFiles(),
     };
+    const host = (): Host => ({ ...operationServices, mount: mounted(), server: s3.report });
     const service = withServer(this.#service(pool, s3, monitoring), {
       folders,
       definition,
@@ -209,7 +220,7 @@ export class Daemon {
         refuse('EINVAL', 'the pool is not a cluster');
       }
       if (operation.on === 'service') return operation.run(service, request, origin);
-      return operation.run({ ...operationServices, mount: mounted(), server: s3.report }, request, origin);
+      return operation.run(host(), request, origin);
     };
 
     const durable = (): Promise<void> => pool.index.durable();
@@ -226,6 +237,10 @@ export class Daemon {
       },
     });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status }, definition.cluster.node.name);
+
+    // A partition needs the node for this, which in turn waits for the partition.
+    if (front === undefined) await settleInterruptedApply(host());
+    else void settleInterruptedApply(host());
 
     const isPidOptional = readOnly || this.#session.takesOver;
     await writePid(folders, definition.name).catch(isPidOptional ? ignoreFailure : undefined);

@@ -187,3 +187,8 @@ export const DISK_ERRORS_SAVE_MS = 10_000;
 export const DISK_CONTENTS_UNCHANGED_MS = 3_600_000;
 /** How long `doctor` waits for the used space of a disk that other pools share. */
 export const SHARED_CAPACITY_MS = 10_000;
+
+/** The rows that hold the record of `ostraka apply`. The number places the entries, so it must not change. */
+export const MANAGED_ROWS = 32;
+/** The tombstones in each of those rows, which makes about 10,000. Beyond that, the pool forgets the oldest. */
+export const MANAGED_TOMBSTONES_MAX = 320;

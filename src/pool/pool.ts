@@ -22,6 +22,7 @@ import type { Services } from './jobs/services.js';
 import type { DiskErrors } from './members/disk-errors.js';
 import type { MembershipChanger } from './members/membership-changer.js';
 import type { PlannedOutages } from './members/planned-outages.js';
+import { ManagedEntries } from './managed-entries.js';
 import type { PoolSettings } from './pool-settings.js';
 import type { PoolSecrets } from './secrets/pool-secrets.js';
 
@@ -42,6 +43,8 @@ export interface Pool {
   readonly secrets: StoredSecrets;
   /** It implements `secrets`, and is undefined if the pool is encrypted. */
   readonly sealing: PoolSecrets | undefined;
+  /** The entries that the files of `ostraka apply` manage. */
+  readonly managed: ManagedEntries;
   readonly log: QuorumLog;
   readonly index: IndexStore;
   readonly storage: Storage;
@@ -78,12 +81,14 @@ export interface Pool {
 }
 
 export function poolOf(
-  parts: Omit<Pool, 'secrets' | 'changeSettings' | 'close' | 'readOnlyReason'>,
+  parts: Omit<Pool, 'secrets' | 'managed' | 'changeSettings' | 'close' | 'readOnlyReason'>,
   closing: readonly Closing[],
 ): Pool {
+  const secrets = parts.sealing ?? UNSEALED;
   return {
     ...parts,
-    secrets: parts.sealing ?? UNSEALED,
+    secrets,
+    managed: new ManagedEntries(parts.index, secrets),
     get readOnlyReason() {
       if (!parts.log.writable) return parts.log.readOnlyReason ?? 'there is no majority of voters';
       return parts.storage.syncBlocked ? SYNC_BLOCKED : parts.damage;

@@ -1,9 +1,7 @@
-/** Tests `ostraka apply`: its checks, what it changes and keeps, and its runs after a failure. */
+/** Tests `ostraka apply`: its checks, what it changes and keeps, and `config export`. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Client } from '../../src/admin/operations.js';
-import { refuse } from '../../src/base/errors.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { applyConfig, type ApplyOptions } from '../../src/cli/commands/apply/apply-config.js';
 import { readConfig } from '../../src/cli/commands/apply/config-file.js';
@@ -14,7 +12,13 @@ import { run } from '../support/run.js';
 
 const rig = await ApiRig.create(t);
 const { socket } = rig;
-const folder = t.testdir({ secret: Buffer.from('\ufeffdummy-secret\r\n', 'utf16le'), blank: '\ufeff\r\n' });
+const folder = t.testdir({
+  secret: Buffer.from('\ufeffdummy-secret\r\n', 'utf16le'),
+  blank: '\ufeff\r\n',
+  'git-crypt': Buffer.from('\0GITCRYPT\0abcdefghijklmnopqrstuvwxyz'),
+  sops: 'ENC[AES256_GCM,data:aGlkZGVu,iv:aXY=,tag:dGFn,type:str]',
+  template: '{{ .Values.secret }}',
+});
 const file = join(folder, 'ostraka.yaml');
 let printed = '';
 const sink = {
@@ -25,10 +29,11 @@ const sink = {
 };
 const output = new Output(sink, sink, {});
 
-async function apply(text: string | Buffer, options: ApplyOptions = {}, client: Client = socket) {
+async function apply(text: string | Buffer, options: ApplyOptions = {}) {
   printed = '';
   await writeFile(file, text);
-  return applyConfig(output, client, await readConfig(output, file), options);
+  const { report, error } = await applyConfig(output, socket, await readConfig(output, file), options);
+  return { ...report, error };
 }
 
 async function actions(text: string | Buffer, options?: ApplyOptions): Promise<string[]> {
@@ -106,10 +111,9 @@ await t.test('what a file does not name stays', async (t) => {
   t.same(await actions('buckets: { 007: { lifecycle: { more: none } } }'), ['remove the lifecycle rule "more"']);
 });
 
-await t.test('each mistake is named by its line, and nothing changes', async (t) => {
+await t.test('each mistake is named by its line, and keeps its subject from being created', async (t) => {
   const start = 'users:\n  fresh:\n';
   for (const text of [
-    '\tuid: 1 #!',
     `    polices: [admin] #!
     uid: minus #!
     groups: #!
@@ -118,8 +122,9 @@ await t.test('each mistake is named by its line, and nothing changes', async (t)
       two: { secret-env: hidden-secret } #!
       three: hidden-secret #!
       four: { secret: hidden-secret } #!
-      five: #!
-  fresh: #!
+      five: { secret-file: git-crypt } #!
+      six: { secret-file: sops } #!
+      seven: { secret-file: template } #!
 policies:
   admin: nowhere.json #!
   odd: { Statement: { Effect: Perhaps } } #!
@@ -130,12 +135,13 @@ buckets:
     lifecycle:
       all: { prefix: '', expire: 1d } #!
       idle: { prefix: a } #!
-snapshots: &self [*self] #!
+snapshots: { daily: many } #!
 settings: { colour: red } #!`,
     `    policies:
       - admin
       - unknown #!
-    keys: { 007: { secret-file: secret } } #!
+  007-idle:
+    keys: { 007: { secret-file: secret }, bare: {} } #!
 buckets:
   007:
     object-lock: false #!
@@ -143,15 +149,21 @@ buckets:
       logs: { expire: 1d } #!
       cold: { transition: '30d:NOWHERE' } #!
   fine:
-    owner: nobody #!
-    retention: 1d #!`,
+    retention: 1d #!
+  other:
+    owner: nobody #!`,
   ]) {
-    await t.rejects(apply(start + text), { code: 'EINVAL' });
+    const { error, mistakes, warnings } = await apply(start + text);
+    t.match(error, { code: 'EINVAL' });
     const marked = (start + text).split('\n').flatMap((line, at) => (line.endsWith('#!') ? at + 1 : []));
-    const named = [...printed.matchAll(/\.yaml:(\d+): /g)].map(([, line]) => Number(line));
-    t.same([...new Set(named)], marked, printed);
-    t.notMatch(printed, 'hidden-secret');
+    t.same([...new Set(mistakes.map(({ line }) => line))], marked, JSON.stringify(mistakes));
+    t.notMatch(printed + warnings.join(), 'hidden-secret');
   }
+  for (const text of ['\tuid: 1', '  fresh:', 'snapshots: &self [*self]', 'bucket: {}', 'prune: perhaps']) {
+    await t.rejects(apply(start + text), /none of it was applied/, text);
+    t.match(printed, '.yaml:3: ');
+  }
+  await t.rejects(apply('prune: true'), /has no section/);
   await t.rejects(socket.request({ verb: 'user-show', name: 'fresh' }), { code: 'ENOENT' });
 });
 
@@ -187,28 +199,7 @@ await t.test('a start undoes nothing that the operator has done, and follows the
   await socket.request({ verb: 'key-set', id: name, disabled: true });
   process.env.ANN_SECRET = 'dummy-third';
   t.same(await actions(key, atStart), ['replace the secret']);
-  t.match(await apply(key), { changes: { length: 0 }, warnings: [/stays disabled/] });
-});
-
-await t.test('the next run completes one in which a change has failed', async (t) => {
-  const verbs = [
-    'policy-create',
-    'policy-attach',
-    'user-create',
-    'policy-detach',
-    'bucket-create',
-    'bucket-set',
-    'key-create',
-  ];
-  for (const verb of verbs) {
-    const failing: Client = {
-      request: async (request) => (request.verb === verb ? refuse('EIO', 'injected') : socket.request(request)),
-      close: () => undefined,
-    };
-    t.match(await apply(everything(verb), { atStart: true }, failing), { error: { code: 'EIO' }, changes: [{}] }, verb);
-    t.same((await apply(everything(verb), { atStart: true })).warnings, []);
-    t.same(await actions(everything(verb)), []);
-  }
+  t.match(await apply(key), { changes: { length: 0 } });
 });
 
 await t.test('through --endpoint, with JSON', async (t) => {
@@ -220,6 +211,51 @@ await t.test('through --endpoint, with JSON', async (t) => {
   });
   t.match(JSON.parse(stdout), { dry_run: false, changes: [{ line: 3, subject: 'policy "remote"', action: 'create' }] });
   t.same(await actions(everything('remote')), []);
+});
+
+await t.test('a token changes through a file only what it could change itself', async (t) => {
+  await writeFile(file, 'name: narrow\nbuckets: { narrow: {} }\nusers: { narrow: { policies: [admin] } }');
+  const token = await rig.token('narrow', { scope: ['status', 'bucket-*', 'apply-record'] });
+  const words = [mainProgram, 'apply', rig.pool.name, file, '--endpoint', rig.url, '--json'];
+  const { stdout, code } = await run(process.execPath, words, {
+    env: { ...process.env, OSTRAKA_TOKEN: token },
+    mayFail: true,
+  });
+  t.equal(code, 6);
+  t.match(JSON.parse(stdout), {
+    changes: [{ subject: 'bucket "narrow"' }],
+    failed: [{ subject: 'user "narrow"', reason: /scope lacks "user-create"/ }],
+  });
+});
+
+await t.test('--check exits with 7 on any difference, and the file or the option prunes', async (t) => {
+  const exitCode = async (text: string, ...words: string[]): Promise<number | null> => {
+    await writeFile(file, `name: checked\n${text}`);
+    return (await rig.pool.ostraka(['apply', rig.pool.name, file, ...words], { mayFail: true })).code;
+  };
+  t.equal(await exitCode('users: { one: {}, two: {} }', '--check'), 7);
+  t.equal(await exitCode('users: { one: {}, two: {} }'), 0);
+  t.equal(await exitCode('users: { one: {}, two: {} }', '--check'), 0);
+  t.equal(await exitCode('prune: true\nusers: { one: {} }', '--no-prune'), 0);
+  t.equal(await exitCode('users: { one: {} }', '--check'), 7, 'a left-over is a difference');
+  t.equal(await exitCode('prune: true\nusers: { one: {} }'), 0);
+  t.equal(await exitCode('users: { one: {} }', '--check'), 0);
+
+  await socket.request({ verb: 'user-create', name: 'deleted' });
+  await socket.request({ verb: 'user-delete', name: 'deleted' });
+  t.equal(await exitCode('users: { one: {}, deleted: {} }', '--dry-run'), 4, 'a dry run fails as the real one would');
+  t.equal(await exitCode('users: { one: {}, deleted: {}, three: {} }'), 4);
+  await t.resolves(socket.request({ verb: 'user-show', name: 'three' }));
+});
+
+await t.test("a dry run shows an operation's warning, and IAM's operator Null needs no quotes", async (t) => {
+  const Statement = { Effect: 'Deny', Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::data/*' };
+  await socket.request({ verb: 'policy-create', name: 'minio', document: JSON.stringify({ Statement }), minio: true });
+  const condition = 'Condition: { Null: { s3:x-amz-server-side-encryption: true } }';
+  const text = `policies: { minio: { Statement: { Effect: Deny, Action: s3:PutObject, Resource: '*', ${condition} } } }`;
+  t.match((await apply(text, { dryRun: true })).warnings.join(), "MinIO's meaning");
+  await actions(text);
+  t.match(await socket.request({ verb: 'policy-show', name: 'minio' }), { document: '"Null"' });
 });
 
 await t.test('a start tells the edits of its file from the changes of commands', async (t) => {
@@ -245,13 +281,17 @@ buckets: { edited: { lifecycle: { paused: &rule { expire: 9d, abort-uploads: ${c
   await rig.pool.ostraka(['lifecycle', 'change', rig.pool.name, 'edited', 'paused', '--disabled']);
   await rig.pool.ostraka(['lifecycle', 'change', rig.pool.name, 'edited', 'longer', '--expire', '1y']);
   t.same(await start(rules(2)), ['set the lifecycle rule "paused"', 'keep 2 hourly']);
+  t.match((await apply(rules(2), { dryRun: true })).warnings.join(), '"paused" stays disabled');
   t.has(await socket.request({ verb: 'lifecycle-show', bucket: 'edited' }), { rules: [{ Status: 'Disabled' }] });
 });
 
 await t.test('a Deny with accents gets a warning, unless it has both spellings', async (t) => {
   const denying = (...names: string[]): string => {
     const Resource = names.map((name) => `arn:aws:s3:::data/${name}/*`);
-    return JSON.stringify({ policies: { pay: { Statement: { Effect: 'Deny', Action: 's3:*', Resource } } } });
+    return JSON.stringify({
+      name: 'pay',
+      policies: { pay: { Statement: { Effect: 'Deny', Action: 's3:*', Resource } } },
+    });
   };
   t.match((await apply(denying('L\u00f6hne'))).warnings, [/Lo\\u0308hne/]);
   t.same((await apply(denying('L\u00f6hne', 'Lo\u0308hne'))).warnings, []);
@@ -279,5 +319,25 @@ await t.test('a rule keeps its age, and is known in the form of another client',
   await socket.request({ verb: 'lifecycle-set', bucket: 'aged', document });
   t.same(await start('expire-noncurrent: 90d'), ['set the lifecycle rule "old"']);
   await t.rejects(start('keep-noncurrent: 2'), /has a mistake/);
-  t.match(printed, 'lose its expire-noncurrent');
+});
+
+await t.test('the exported file has no secret, and changes nothing', async (t) => {
+  const Condition = { Bool: { 'aws:SecureTransport': false } };
+  const document = JSON.stringify({ Statement: { Effect: 'Deny', Action: 's3:*', Resource: '*', Condition } }, null, 2);
+  await socket.request({ verb: 'policy-create', name: 'null', document });
+  await socket.request({ verb: 'quota-set', bucket: 'aged', bytes: 1_234_567 });
+  const Rules = [
+    { ID: 'odd', Status: 'Enabled', Filter: { Tag: { Key: 'a=b', Value: 'c' } }, Expiration: { Days: 1 } },
+  ];
+  await socket.request({ verb: 'lifecycle-set', bucket: 'aged', document: JSON.stringify({ Rules }), merge: true });
+
+  const { stdout, stderr } = await rig.pool.ostraka(['config', 'export', rig.pool.name]);
+  t.notMatch(stdout, 'dummy-');
+  t.match(stderr, /^warning: the file cannot describe the lifecycle rule "odd" of the bucket "aged"\.\n$/);
+  for (const part of ['read-only', 'compliance: true', 'prefix: größe/', 'scrub-interval', 'daily: ']) {
+    t.match(stdout, part);
+  }
+  const { unchanged, ...rest } = await apply(stdout);
+  t.match(rest, { error: undefined, changes: { length: 0 }, skipped: { length: 0 } }, JSON.stringify(rest));
+  t.ok(unchanged > 100);
 });

@@ -1,6 +1,6 @@
 /** Draws the choices of a history. */
 import { hash } from 'node:crypto';
-import { must } from '../../src/base/assert.js';
+import { assert } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 
 export class Dice {
@@ -21,7 +21,8 @@ export class Dice {
   }
 
   pick<const T>(items: readonly T[]): T {
-    return must(items[this.#random.below(items.length)], 'there is something to pick');
+    assert(items.length > 0, 'there is something to pick');
+    return items[this.#random.below(items.length)] as T;
   }
 
   shuffled<T>(items: readonly T[]): T[] {

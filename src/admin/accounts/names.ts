@@ -13,6 +13,9 @@ export const names = v.optional(texts);
 export const reading = { access: 'console', changes: false, route: 'accounts' } as const;
 export const changing = { ...reading, changes: true } as const;
 
+/** The root user of `ostraka server`. Its name is fixed, so its buckets keep their owner when its key changes. */
+export const ROOT_USER = 'root';
+
 /** The most users, groups and roles that one request changes, which bounds its transaction. */
 const CHANGED_ROWS_MAX = 100;
 

@@ -10,10 +10,8 @@ import { encodeSetting, jsonSetting, rootKeysKey } from '../../metadata/index/sc
 import type { AccessKey, Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
 import { checkOperator, type OperatorAccount } from '../access/operator-account.js';
 import { replaceSecret } from './keys.js';
+import { ROOT_USER } from './names.js';
 import { changeUser } from './users.js';
-
-/** The S3 user has one name whatever its key is called, so its buckets keep their owner when the credentials change. */
-export const ROOT_USER = 'root';
 
 const ROOT_KEYS_MAX = 100;
 

@@ -12,7 +12,7 @@ import type { Host } from '../api/host.js';
 import { type Parsed, operation } from '../api/operation.js';
 import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
 import { OWNER_ID_MAX } from '../limits.js';
-import { alreadyExists, policyNames, names, changing, reading } from './names.js';
+import { alreadyExists, policyNames, names, changing, reading, ROOT_USER } from './names.js';
 import {
   importReportSchema,
   userDetails,
@@ -139,9 +139,17 @@ export const userOperations = [
     summary: 'List the S3 users',
     ...reading,
     request: pageFields,
-    answer: pageSchema(userReportSchema),
-    run: ({ store: { accounts } }, { after }) =>
-      pageOf(accounts.users(), nameOf, after, (user) => userReport(accounts, user)),
+    answer: pageSchema(
+      v.object({
+        ...userReportSchema.entries,
+        server_root: about('`ostraka server` sets this user up from its variables.', v.optional(flag)),
+      }),
+    ),
+    run: ({ store: { accounts }, isServer }, { after }) =>
+      pageOf(accounts.users(), nameOf, after, (user) => ({
+        ...userReport(accounts, user),
+        ...(isServer && user.name === ROOT_USER && { server_root: true }),
+      })),
   }),
   operation({
     name: 'user-show',

@@ -165,6 +165,8 @@ export interface Host {
   readonly events: EventService;
   readonly audit: AuditLog;
   readonly status: () => Promise<StatusReport>;
+  /** Runs a request as if the caller had sent it, with its audit line, and in a cluster to a partition's socket. */
+  readonly send: (request: { readonly verb: string }, origin: Origin, partition: number) => Promise<unknown>;
   /** The console's operator. */
   readonly operator: {
     name(): Promise<string | undefined>;

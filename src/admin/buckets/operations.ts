@@ -149,6 +149,12 @@ async function deleteBucket(host: Host, name: string, keepFiles: boolean): Promi
   return report;
 }
 
+async function hasNoKeys({ store, cluster }: Host, bucket: Bucket): Promise<boolean> {
+  if ((cluster?.ranges.membersOf(bucket.name).length ?? 0) > 1) return false;
+  const { versions, next } = await store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 });
+  return versions.length === 0 && next === undefined;
+}
+
 function lockReport(bucket: Bucket): BucketReport['object_lock'] {
   const { objectLock, defaultRetention: rule } = bucket;
   if (objectLock !== true) return null;
@@ -233,15 +239,16 @@ export const bucketOperations = [
     summary: "Show a bucket's policy, ACL, ownership, Block Public Access and uploads",
     access: 'console',
     changes: false,
-    request: { name: text },
+    request: { name: text, checkEmpty: about('Adds `empty` to the answer.', v.optional(flag)) },
     answer: v.object({
       ...v.partial(rangesReportSchema).entries,
       ...bucketReportSchema.entries,
       ...bucketAccessReportSchema.entries,
       uploads: v.optional(uploadsSummarySchema),
+      empty: about('The bucket lies in one partition, and has no object, version or upload.', v.optional(flag)),
     }),
     route: byName,
-    async run(host, { name }) {
+    async run(host, { name, checkEmpty }) {
       const bucket = bucketNamed(host.store, name);
       // The ranges must be shown even if one of their partitions does not answer.
       let totals;
@@ -255,7 +262,8 @@ export const bucketOperations = [
       const ranges = host.cluster && (await rangesReport(host, name));
       const report = await bucketReport(host, bucket);
       const { accessReport } = await bucketAccess();
-      return { ...ranges, ...report, ...accessReport(host, bucket), uploads };
+      const empty = checkEmpty === true ? uploads?.count === 0 && (await hasNoKeys(host, bucket)) : undefined;
+      return { ...ranges, ...report, ...accessReport(host, bucket), uploads, empty };
     },
   }),
   operation({

@@ -74,11 +74,39 @@ export async function readSavedText(
   return western;
 }
 
-/** Reads a password, token or URL, without the space around it. @throws OperatingError EINVAL if it is blank */
+/** What tools leave in the place of a secret until it is decrypted or filled in, with the name of the tool. */
+const STAND_INS: readonly (readonly [RegExp, string])[] = [
+  [/^.GITCRYPT/s, 'git-crypt'],
+  [/ENC\[(AES256_GCM|PKCS7|GPG),/, 'sops or eyaml'],
+  [/^(age-encryption\.org\/|-----BEGIN AGE ENCRYPTED)/, 'age'],
+  [/^-----BEGIN PGP MESSAGE/, 'GnuPG'],
+  [/^\$ANSIBLE_VAULT;/, 'Ansible Vault'],
+  [/^(Salted__|U2FsdGVkX1)/, 'OpenSSL or transcrypt'],
+  [/^version https:\/\/git-lfs/, 'Git LFS'],
+  [/^(op:\/\/|ref\+\w+:\/\/)/, 'a secret manager'],
+  [/^(\$\{\w+\}|\$?\{\{.*\}\})\s*$/, 'a template'],
+];
+
+/** @throws OperatingError EINVAL if the text is an encrypted secret, or a reference to one */
+export function checkIsNoStandIn(text: string, what: string, path?: string): void {
+  const [, tool] = STAND_INS.find(([pattern]) => pattern.test(text)) ?? [];
+  if (tool === undefined) return;
+  throw new OperatingError('EINVAL', `${what} does not hold a secret, but what ${tool} keeps in its place`, {
+    path,
+    hint: 'Decrypt it, or fill it in.',
+  });
+}
+
+/**
+ * Reads a password, token or URL, without the space around it.
+ * @throws OperatingError EINVAL if it is blank, or plainly something else
+ */
 export async function readSecretText(file: string, what: string): Promise<string> {
   const bytes = await readSavedBytes(file, what);
+  checkIsNoStandIn(bytes.toString('latin1'), what, pathOfFile(file));
   const text = decodeText(bytes) ?? decodeWestern(bytes) ?? refuseEncoding(file, what);
   const secret = trimInvisible(text).replaceAll('\r\n', '\n');
+  checkIsNoStandIn(secret, what, pathOfFile(file));
   if (secret === '') throw new OperatingError('EINVAL', `${what} is empty`, { path: pathOfFile(file) });
   return secret;
 }

@@ -108,6 +108,7 @@ t.test('few operations were left out', async (t) => {
     'restart',
     'stop',
     'snapshot-more',
+    'apply-more',
     'backup-more',
     'backup-promote',
     'backup-forget',

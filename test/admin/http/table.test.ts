@@ -176,6 +176,7 @@ t.test('a read-only token changes nothing, and reads no file or key', async (t) 
     'stream-exchange',
     'user-import',
     'key-secret',
+    'apply-config',
     'apply-record',
     'target-test',
   ];

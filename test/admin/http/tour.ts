@@ -1,6 +1,7 @@
 /** Calls the operations of the table with valid requests, on a pool that has something of every kind. */
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
 import { S3 } from '@aws-sdk/client-s3';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
@@ -73,6 +74,8 @@ async function accounts(call: Call): Promise<void> {
   await call('user-import', { archive: archiveOf(), rootUser: 'root', replace: false, dryRun: true, uid: 1, gid: 1 });
   await call('key-secret', { id, secretKey: 'dummy-secret', dryRun: false });
   await call('apply-record', { facts: ['0123456789abcdef'], store: 'add' });
+  const contents = gzipSync(JSON.stringify({ name: 'tour', entries: [], mistakes: [] })).toString('base64');
+  await call('apply-config', { contents, prune: true, dryRun: false, atStart: false });
   await call('key-set', { id, disabled: false });
   const rotated = await call('key-rotate', { id, graceSeconds: 600, expires: inAnHour() });
   for (const noun of ['user', 'group', 'role', 'policy'] as const) await call(`${noun}-show`, { name: 'kept' });

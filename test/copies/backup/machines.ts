@@ -22,6 +22,7 @@ import { TargetService } from '../../../src/copies/targets/target-service.js';
 import { BytePipe } from '../../../src/copies/backup/transfer/byte-pipe.js';
 import { parseSshAddress } from '../../../src/copies/backup/ssh/address.js';
 import type { Connection } from '../../../src/copies/backup/ssh/channel.js';
+import { ManagedEntries } from '../../../src/pool/managed-entries.js';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 import {
   openPool,
@@ -89,7 +90,8 @@ export class Machine extends BackupService {
   ) {
     const diskSet = { membership: { poolId: parse(uuid, String(number).padStart(32, '0')) } };
     pool.namespace.gate.undecided = undecided;
-    const parts = { ...pool, diskSet, readOnlyReason: undefined, secrets: UNSEALED };
+    const managed = new ManagedEntries(pool.index, UNSEALED);
+    const parts = { ...pool, diskSet, readOnlyReason: undefined, secrets: UNSEALED, managed };
     super({ pool: parts, clock: world.clock, random: seededRandom(number), log: () => undefined });
   }
 

@@ -10,7 +10,7 @@ import { drawKey, newUser, saveAsEditor, watchKey } from './subjects.js';
 export const applyActions: readonly Action[] = [
   {
     name: 'apply: change',
-    operations: ['key-secret', 'lifecycle-set', 'apply-record'],
+    operations: ['apply-config', 'key-secret', 'lifecycle-set'],
     async plan(world, dice) {
       const { user, key, reader } = await newUser(world, dice, ['read-only']);
       const bucket = await bucketWithRule(world, dice);
@@ -38,7 +38,7 @@ buckets:
   },
   {
     name: 'apply: create',
-    operations: ['apply-record', 'user-create', 'key-create', 'bucket-create'],
+    operations: ['apply-config', 'user-create', 'key-create', 'bucket-create'],
     async plan(world, dice) {
       const user = world.fresh('user');
       const bucket = world.fresh('bucket');

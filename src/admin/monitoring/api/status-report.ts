@@ -72,6 +72,7 @@ export const problemCodeSchema = v.picklist([
   'target',
   'undecided',
   'no-backup',
+  'config',
 ]);
 export type ProblemCode = Infer<typeof problemCodeSchema>;
 

@@ -68,6 +68,8 @@ export interface OpenPoolFacts {
   readonly troubles: readonly TroubleReport[];
   /** Why the S3 server is not running although it is enabled. */
   readonly s3Failure?: string | undefined;
+  /** What the server's start has not applied of its file. */
+  readonly configProblem?: string | undefined;
   readonly auditFailure?: string | undefined;
   /** Why the scrub cannot end by its deadline. */
   readonly scrubLate?: string | undefined;
@@ -445,6 +447,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
   if (open.s3Failure !== undefined) {
     yield problem('s3', 'degraded', `S3 is not served, and the daemon keeps trying: ${open.s3Failure}`);
   }
+  if (open.configProblem !== undefined) yield problem('config', 'degraded', open.configProblem);
   const { lostSecrets = 0 } = open;
   if (lostSecrets > 0) {
     yield problem(

@@ -47,6 +47,7 @@ const ALL_PROBLEM_CODES: Readonly<Record<ProblemCode, 0>> = {
   target: 0,
   undecided: 0,
   'no-backup': 0,
+  config: 0,
 };
 
 const DISK_STATES: readonly ShownDiskState[] = ['online', 'suspect', 'offline', 'failed', 'draining', 'healing'];

@@ -203,6 +203,7 @@ function serviceFacts({ pool, name, targets, audit, s3 }: ReportOptions): Partia
       ? lateness(pool.jobs.status('scrub'), pool.jobs.optionsOf('scrub'), systemClock.now().seconds)
       : undefined,
     lostSecrets: pool.namespace.objects.accounts.accessKeys().filter(({ unopened }) => unopened !== undefined).length,
+    configProblem: pool.managed.problem?.message,
     auditFailure: audit?.failure && failureText(audit.failure),
     s3Failure: s3?.failure && failureText(s3.failure),
   };

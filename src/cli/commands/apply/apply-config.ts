@@ -1,202 +1,154 @@
-/**
- * Makes the statements of a file true, through the operations of the admin table. The pool records each statement that
- * has held. If such a statement no longer holds, somebody has undone it, and the start of a server leaves it so (I20).
- * A run that was interrupted is completed by the next.
- */
-import { FILE_FACTS_MAX } from '../../../admin/limits.js';
-import type { Client } from '../../../admin/operations.js';
-import { asOperatingError, refuse, type OperatingError } from '../../../base/errors.js';
-import { pathOfFile } from '../../input/saved-file.js';
+/** Sends the entries of a file to the daemon, which applies them (admin/apply/README.md), and prints its findings. */
+import { Buffer } from 'node:buffer';
+import { gzipSync } from 'node:zlib';
+import { partitionItem, type ApplyMode, type ApplyProgress, type Finding } from '../../../admin/apply/entries.js';
+import { FILE_CONTENTS_BYTES_MAX, FILE_ENTRIES_MAX, PACKED_CONTENTS_BYTES_MAX } from '../../../admin/limits.js';
+import type { AnswerOf, Client } from '../../../admin/operations.js';
+import { errnoName, errnoNumber, OperatingError, refuse, type ErrnoName } from '../../../base/errors.js';
 import type { Output } from '../../shared/output.js';
-import { denyingSubjects } from './account-statements.js';
-import { refuseMistakes, withPlace, type Config } from './config-file.js';
-import { planOf, type Plan } from './plan.js';
-import { EXISTENCE, factOf, type Claim, type Statement } from './statement.js';
-import { sentenceOf, type Mistake } from './yaml-file.js';
+import { withPlace, type Config } from './config-file.js';
+import { fileContents } from './file-entries.js';
+import type { Mistake } from './yaml-file.js';
 
-export interface ApplyOptions {
-  /** A server is starting, and nobody has asked for the file's state just now. */
-  readonly atStart?: boolean;
-  readonly dryRun?: boolean;
-  readonly coversCluster?: boolean;
-}
+export type ApplyOptions = Partial<ApplyMode>;
 
-type Change = Pick<Statement, 'line' | 'subject' | 'action'>;
-type Omission = Change & { readonly reason: string };
+type Listed = Omit<Finding, 'outcome' | 'code'>;
 
-export interface Applied {
-  readonly changes: Change[];
-  readonly skipped: Omission[];
-  readonly failed: Omission[];
+/** The fields are those of `--json`. */
+export interface ApplyReport {
+  readonly changes: Listed[];
+  readonly skipped: Listed[];
+  readonly failed: Listed[];
+  readonly left_over: Listed[];
+  readonly kept: Listed[];
+  readonly unchanged: number;
+  readonly mistakes: Mistake[];
   readonly warnings: string[];
-  /** The first error of a change. */
-  error?: OperatingError;
 }
 
-type IsRecorded = (claim: Claim) => boolean;
-
-interface Situation {
-  readonly isRecorded: IsRecorded;
-  readonly atStart: boolean;
-  /** The policies and groups whose removal could give access. */
-  readonly denying: ReadonlySet<string>;
+export interface ApplyResult {
+  readonly report: ApplyReport;
+  /** The first mistake or failure. */
+  readonly error: OperatingError | undefined;
+  readonly stopsServer: boolean;
 }
 
-interface Step {
-  readonly statement: Statement;
-  readonly holds: boolean;
-}
+const STATE_SUFFIXES = { created: '', changed: '', drifted: ' (drifted)', 'left-over': ' (left over)' } as const;
 
-const changeOf = ({ line, subject, action }: Statement): Change => ({ line, subject, action });
-
-async function readRecord(
-  client: Client,
-  { statements }: Plan,
-  startFile: Claim,
-  atStart: boolean,
-): Promise<IsRecorded> {
-  const claims = statements.flatMap((each) => [each, each.removes?.item ?? each.overwrites ?? []].flat());
-  claims.push(startFile);
-  if (claims.length > FILE_FACTS_MAX) {
-    refuse('EINVAL', `the file says more than ${FILE_FACTS_MAX} things`, 'Divide it into several files.');
+function packContents(config: Config, partition: ApplyMode['partition']): string {
+  const contents = fileContents(config, partitionItem(partition));
+  const json = Buffer.from(JSON.stringify(contents));
+  const packed = gzipSync(json);
+  const isTooLarge = json.length > FILE_CONTENTS_BYTES_MAX || packed.length > PACKED_CONTENTS_BYTES_MAX;
+  if (isTooLarge || Math.max(contents.entries.length, contents.mistakes.length) > FILE_ENTRIES_MAX) {
+    const hint = 'Divide it into several files, and give each its own "name".';
+    refuse('EINVAL', `the file has more than ${FILE_ENTRIES_MAX} entries, or too many large policies`, hint);
   }
-  const { known, lost } = await client.request({ verb: 'apply-record', facts: claims.map(factOf) });
-  if (lost && atStart) {
-    refuse(
-      'EBADMSG',
-      'the pool cannot read which parts of the file were applied before',
-      'Start without --config, remove from the file what you have revoked, and run "ostraka apply".',
+  return packed.toString('base64');
+}
+
+/** Prints each change as the daemon reports it, and returns all findings. */
+async function collectFindings(output: Output, client: Client, contents: string, mode: ApplyMode) {
+  const findings: Finding[] = [];
+  let page = await client.request({ verb: 'apply-config', contents, ...mode });
+  for (;;) {
+    findings.push(...page.items);
+    const changes = page.items.filter(({ outcome }) => outcome === 'changed');
+    output.lines(
+      changes.map(({ subject, action, state = 'changed' }) => `${subject}: ${action}${STATE_SUFFIXES[state]}`),
     );
+    const progress: ApplyProgress = page.state;
+    if (page.done) return { findings, progress };
+
+    if (!mode.atStart) output.progress('Applying', { fraction: progress.examined / Math.max(1, progress.total) });
+    page = (await client.request({ verb: 'apply-more' })) as AnswerOf<'apply-config'>;
   }
-  const facts = new Set(known);
-  return (claim) => facts.has(factOf(claim));
 }
 
-/** Returns why a statement that does not hold is left so. */
-function reasonToLeave(statement: Statement, { isRecorded, atStart, denying }: Situation): string | undefined {
-  const { removes, overwrites, isCredential, mistake } = statement;
-  // A file that gives a key to another user has a mistake, and revives nothing.
-  if (isCredential && isRecorded(statement) && (atStart || !mistake)) {
-    return 'It was revoked, so change it in the file or remove it there.';
+function describeFinding({ outcome, subject, action, reason = '' }: Finding, { prune, dryRun }: ApplyMode): string {
+  switch (outcome) {
+    case 'skipped':
+      return `${subject}: ${dryRun ? 'would' : 'did'} not ${action}. ${reason}`;
+    case 'failed':
+      return `${subject}: could not ${action}. ${reason}`;
+    case 'left-over':
+      return `${subject}: left over. ${reason} ${prune ? '"ostraka apply"' : 'Pruning'} would ${action}.`.replace(
+        '  ',
+        ' ',
+      );
+    case 'kept':
+      return `${subject}: pruning does not ${action}. ${reason} The file no longer manages this.`;
+    default:
+      return `${subject}: ${reason}`;
   }
-  // An item that no file has put into the list stays until the list is edited, and for good if it denies.
-  const isForeign = removes !== undefined && isRecorded(removes.list) && !isRecorded(removes.item);
-  const removesForeign = isForeign && (isRecorded(removes.items) || denying.has(statement.aspect));
-  const isRepeated = !isForeign && isRecorded(statement);
-  const overwritesForeign = overwrites !== undefined && !isRecorded(overwrites);
-  const isUndone = isRepeated || removesForeign || overwritesForeign;
-  return atStart && isUndone ? 'The pool was changed by other means, which only "ostraka apply" overrides.' : undefined;
 }
 
-/** Decides what is done, what is left, and what the pool would refuse. */
-function decide({ statements, existing }: Plan, situation: Situation) {
-  const steps: Step[] = [];
-  const skipped: Omission[] = [];
-  const mistakes: Mistake[] = [];
-  const defined = new Set([...existing, ...statements.map(({ subject }) => subject)]);
-  const absent = new Set<string>();
-  for (const statement of statements) {
-    const { subject, line, needs = [], mistake } = statement;
-    if (absent.has(subject)) continue;
-    const holds = statement.holds === 'if-recorded' ? situation.isRecorded(statement) : statement.holds;
-    if (holds) {
-      steps.push({ statement, holds });
-      continue;
-    }
-
-    const lacking = needs.find((each) => absent.has(each));
-    const reason = lacking === undefined ? reasonToLeave(statement, situation) : `It needs the ${lacking}.`;
-    if (reason !== undefined) {
-      skipped.push({ ...changeOf(statement), reason });
-      if (statement.aspect === EXISTENCE && !statement.exists) absent.add(subject);
-      continue;
-    }
-
-    if (mistake) mistakes.push({ line, message: `${subject}: ${mistake}.` });
-    for (const unknown of needs.filter((each) => !defined.has(each))) {
-      const reference = statements.findLast((each) => each.subject === subject && each.needs?.includes(unknown));
-      mistakes.push({ line: reference?.line ?? line, message: `neither the file nor the pool has the ${unknown}.` });
-    }
-    steps.push({ statement, holds });
-  }
-  return { steps, skipped, mistakes };
+/** An operation may warn of something of which the reader has warned already. */
+function describeFindings({ file, warnings }: Config, findings: readonly Finding[], mode: ApplyMode): string[] {
+  const isRepeated = ({ line, reason }: Finding): boolean =>
+    warnings.some((each) => each.line === line && each.message === reason);
+  const others = findings.filter((finding) => finding.outcome !== 'changed' && !isRepeated(finding));
+  const sentences = others.map((finding) => {
+    const message = describeFinding(finding, mode);
+    return finding.line === undefined ? message : withPlace(file, { line: finding.line, message });
+  });
+  return [...warnings.map((warning) => withPlace(file, warning)), ...sentences];
 }
 
-/** A failure costs only its subject, and what needs that (I16). Returns the statements that hold afterwards. */
-async function carryOut(client: Client, steps: readonly Step[], applied: Applied): Promise<Statement[]> {
-  const holding: Statement[] = [];
-  const broken = new Set<string>();
-  for (const { statement, holds } of steps) {
-    const cause = [statement.subject, ...(statement.needs ?? [])].find((each) => broken.has(each));
-    if (holds) {
-      if (!broken.has(statement.subject)) holding.push(statement);
-      continue;
-    }
-    try {
-      if (cause !== undefined) refuse('ECANCELED', `an earlier change of the ${cause} has failed`);
-      for (const request of statement.requests) await client.request(request);
-      applied.changes.push(changeOf(statement));
-      holding.push(statement);
-      // If this run is killed, the next must still know that the operator may have revoked it since.
-      if (statement.isCredential) {
-        await client.request({ verb: 'apply-record', facts: [factOf(statement)], store: 'add' });
-      }
-    } catch (thrown) {
-      applied.error ??= asOperatingError(thrown);
-      applied.failed.push({ ...changeOf(statement), reason: sentenceOf(thrown) });
-      broken.add(statement.subject);
-    }
+function firstError(mistakes: readonly Mistake[], findings: readonly Finding[]): OperatingError | undefined {
+  if (mistakes.length > 0) {
+    return new OperatingError('EINVAL', `it has ${mistakes.length === 1 ? 'a mistake' : 'mistakes'}`);
   }
-  return holding;
+  const failure = findings.find(({ outcome }) => outcome === 'failed');
+  if (failure === undefined) return undefined;
+  const code = errnoName(errnoNumber(failure.code as ErrnoName));
+  return new OperatingError(code, `the pool has refused an entry of the ${failure.subject}`);
 }
 
 /**
- * Prints the changes, and returns the warnings with them.
- * @throws OperatingError before it has changed anything
+ * Prints the mistakes and the changes, and returns the warnings with them.
+ * @throws OperatingError if the run could not begin, or was interrupted
  */
 export async function applyConfig(
   output: Output,
   client: Client,
   config: Config,
   options: ApplyOptions,
-): Promise<Applied> {
-  const { atStart = false, dryRun = false, coversCluster = false } = options;
-  const plan = await planOf(client, config.sections, coversCluster);
-  const startFile = { subject: 'server', aspect: 'file', value: pathOfFile(config.file) };
-  const isRecorded = await readRecord(client, plan, startFile, atStart);
-  const removesItems = plan.statements.some(({ removes }) => removes !== undefined);
-  const denying = atStart && removesItems ? await denyingSubjects(client) : new Set<string>();
-  const { steps, skipped, mistakes } = decide(plan, { isRecorded, atStart, denying });
-  refuseMistakes(output, config.file, mistakes);
-
-  const applied: Applied = { changes: [], skipped, failed: [], warnings: [] };
-  if (dryRun) {
-    applied.changes.push(...steps.filter(({ holds }) => !holds).map(({ statement }) => changeOf(statement)));
-  } else {
-    const holding = await carryOut(client, steps, applied);
-    // After another file, the next start must still know that its own has not changed.
-    const store = atStart || isRecorded(startFile) ? 'replace' : 'add';
-    const claims = atStart ? [...holding, startFile] : holding;
-    await client.request({ verb: 'apply-record', facts: claims.map(factOf), store }).catch((thrown: unknown) => {
-      applied.warnings.push(`the pool has not recorded what was applied: ${sentenceOf(thrown)}`);
-      // A pool that takes no changes must still serve reads.
-      if (!atStart || applied.changes.length > 0) applied.error ??= asOperatingError(thrown);
-    });
+): Promise<ApplyResult> {
+  const { atStart = false, dryRun = false, partition } = options;
+  const prune = options.prune ?? config.sections.prune?.value ?? false;
+  const mode = { atStart, dryRun, prune, partition };
+  // A failed download or a wrong redirection must not remove every account.
+  const hasSection = Object.keys(config.sections).some((field) => field !== 'name' && field !== 'prune');
+  if (prune && !hasSection && config.mistakes.length === 0) {
+    refuse(
+      'EINVAL',
+      'the file has no section, so pruning would remove all that it has managed',
+      'If you mean that, write "users: {}".',
+    );
   }
 
-  const telling =
-    (outcome: string) =>
-    ({ line, subject, action, reason }: Omission): Mistake => ({
-      line,
-      message: `${subject}: ${outcome} ${action}. ${reason.charAt(0).toUpperCase()}${reason.slice(1)}`,
-    });
-  const remarks = [
-    ...config.warnings,
-    ...plan.warnings,
-    ...skipped.map(telling('did not')),
-    ...applied.failed.map(telling('could not')),
-  ];
-  applied.warnings.push(...remarks.map((remark) => withPlace(config.file, remark)));
-  output.lines(applied.changes.map(({ subject, action }) => `${subject}: ${action}`));
-  return applied;
+  const contents = packContents(config, partition);
+  for (const mistake of config.mistakes) output.note(withPlace(config.file, mistake));
+  const { findings, progress } = await collectFindings(output, client, contents, mode);
+  const list = (wanted: Finding['outcome']): Listed[] =>
+    findings.flatMap(({ outcome, line, subject, action, state, reason }) =>
+      outcome === wanted ? { line, subject, action, state, reason } : [],
+    );
+  const refusals = findings.flatMap(({ code, line, subject, reason }) =>
+    code === 'EINVAL' && line !== undefined ? { line, message: `${subject}: ${reason}` } : [],
+  );
+  const ofFile = config.mistakes.map(({ line, message }) => ({ line, message }));
+  const mistakes = [...ofFile, ...refusals].sort((a, b) => a.line - b.line);
+  const report = {
+    changes: list('changed'),
+    skipped: list('skipped'),
+    failed: list('failed'),
+    left_over: list('left-over'),
+    kept: list('kept'),
+    unchanged: progress.unchanged,
+    mistakes,
+    warnings: describeFindings(config, findings, mode),
+  };
+  return { report, error: firstError(mistakes, findings), stopsServer: progress.stops_server };
 }

@@ -11,18 +11,27 @@ import { checkBucketName } from '../../../engine/objects/bucket-store.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
 import { validConfiguration, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
 import { parsePolicy } from '../../../frontend/s3/policy/document.js';
-import { isPublic } from '../../../frontend/s3/policy/public.js';
 import { settingKey } from '../../../pool/config/settings.js';
-import { type BudgetChange, parseAmount } from '../../../pool/jobs/snapshot-budget.js';
-import { changedSchedule, NO_SCHEDULE, PERIODS, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
+import { parseAmount } from '../../../pool/jobs/snapshot-budget.js';
+import { changedSchedule, NO_SCHEDULE, PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, parseLast, parseOwnerId, parseSwitch } from '../../shared/parameters.js';
-import { pathOfFile, readSavedText, readSecretText } from '../../input/saved-file.js';
+import { checkIsNoStandIn, pathOfFile, readSavedText, readSecretText } from '../../input/saved-file.js';
 import { expandHome } from '../../input/typed-paths.js';
 import { parsePeriod } from '../s3/bucket.js';
 import { readDocument } from '../s3/document.js';
 import { ruleOf } from '../s3/lifecycle-options.js';
-import { itemsOf, plainOf, textOf, YamlFile, type Located, type Mistake, type Value } from './yaml-file.js';
+import {
+  itemsOf,
+  plainOf,
+  sentenceOf,
+  textOf,
+  YamlFile,
+  type Located,
+  type Mistake,
+  type PlacedMistake,
+  type Value,
+} from './yaml-file.js';
 
 const flagOf = (value: Value, name: string): boolean => parseSwitch(textOf(value), name);
 const textsOf = (value: Value): string[] => itemsOf(value).map(textOf);
@@ -49,6 +58,13 @@ function bypassOf(value: Value, name: string): (typeof BYPASS_CHOICES)[number] {
   return BYPASS_CHOICES.find((choice) => choice === text) ?? invalid(name, text, `Give ${BYPASS_CHOICES.join(', ')}.`);
 }
 
+function fileNameOf(value: Value, field: string): string {
+  const name = textOf(value);
+  return /^[\w.-]{1,64}$/.test(name)
+    ? name
+    : invalid(field, name, 'Give up to 64 letters, digits and characters of "._-".');
+}
+
 class ConfigReader {
   /** The names of the variables that hold secrets. */
   readonly variables: string[] = [];
@@ -59,11 +75,14 @@ class ConfigReader {
   constructor(
     private readonly file: YamlFile,
     private readonly folder: string,
+    private readonly env: NodeJS.ProcessEnv,
   ) {}
 
   sections() {
     const { file } = this;
     return file.fields(file.root, {
+      name: fileNameOf,
+      prune: flagOf,
       policies: (all) => file.entries(all, (value, name) => this.#policy(value, name)),
       groups: (all) => file.entries(all, (value, name) => this.#group(value, name)),
       users: (all) => file.entries(all, (value, name) => this.user(value, name)),
@@ -101,10 +120,12 @@ class ConfigReader {
       lifecycle: (all) => this.file.entries(all, (rule, id) => this.#rule(rule, id)),
     });
     if (fields.compliance !== undefined && !fields.retention?.value) {
-      this.file.note(fields.compliance.line, 'compliance: it needs a retention, such as 30d.');
+      this.file.note(fields.compliance.line, 'compliance: it needs a retention, such as 30d.', 'compliance');
+      return { ...fields, compliance: undefined };
     }
     if (fields['object-lock']?.value === true && fields.versioning?.value === false) {
-      this.file.note(fields.versioning.line, 'versioning: Object Lock needs it.');
+      this.file.note(fields.versioning.line, 'versioning: Object Lock needs it.', 'versioning');
+      return { ...fields, versioning: undefined, 'object-lock': undefined };
     }
     return fields;
   }
@@ -135,47 +156,59 @@ class ConfigReader {
     return document;
   }
 
-  async #bucketPolicy(value: Value, bucket: string): Promise<{ document: string | null; isPublic: boolean }> {
-    if (isNone(value)) return { document: null, isPublic: false };
+  async #bucketPolicy(value: Value, bucket: string): Promise<string | null> {
+    if (isNone(value)) return null;
     const document = await this.#document(value);
-    const policy = parsePolicy(document, { kind: 'bucket', bucket });
-    this.warnings.push(...policy.warnings.map((message) => ({ line: value.line, message })));
-    return { document, isPublic: isPublic(policy) };
+    const { warnings } = parsePolicy(document, { kind: 'bucket', bucket });
+    this.warnings.push(...warnings.map((message) => ({ line: value.line, message })));
+    return document;
   }
 
-  async #key(value: Value, id: string): Promise<{ secret: string; disabled: Located<boolean> | undefined }> {
+  /** A key without a secret keeps the one that it has. */
+  async #key(
+    value: Value,
+    id: string,
+  ): Promise<{ secret: string | undefined; disabled: Located<boolean> | undefined }> {
     checkKeyId(id);
     const earlier = this.#keyLines.get(id);
     if (earlier !== undefined) refuse('EINVAL', `it is already given in line ${earlier}`);
     this.#keyLines.set(id, value.line);
 
-    const mistakes = this.file.mistakes.length;
-    const fields = await this.file.fields(value, {
-      'secret-file': (path) => readSecretText(resolve(this.folder, expandHome(textOf(path))), 'the file'),
-      'secret-env': (name) => this.#variable(textOf(name)),
-      disabled: flagOf,
-    });
-    const secrets = [fields['secret-file'], fields['secret-env']].flatMap((field) => field?.value ?? []);
-    const [secret = ''] = secrets;
-    if (this.file.mistakes.length === mistakes) {
-      if (secrets.length !== 1) refuse('EINVAL', 'a key needs either secret-file or secret-env');
+    const fields = await this.file.fields(value, { 'secret-file': textOf, 'secret-env': textOf, disabled: flagOf });
+    const { 'secret-file': path, 'secret-env': variable, disabled } = fields;
+    const source = path ?? variable;
+    if (source === undefined) return { secret: undefined, disabled };
+    try {
+      if (path !== undefined && variable !== undefined) refuse('EINVAL', 'give either secret-file or secret-env');
+      const secret = path === undefined ? this.#variable(source.value) : await this.#secretFile(path.value);
       checkSecret(secret);
+      return { secret, disabled };
+    } catch (thrown) {
+      const field = path === undefined ? 'secret-env' : 'secret-file';
+      const message = `${field}: ${sentenceOf(thrown)}`;
+      // A key that has leaked must be revocable after its secret was deleted.
+      if (disabled?.value !== true) this.file.note(source.line, message, field);
+      return { secret: undefined, disabled };
     }
-    return { secret, disabled: fields.disabled };
+  }
+
+  #secretFile(path: string): Promise<string> {
+    return readSecretText(resolve(this.folder, expandHome(path)), 'the file');
   }
 
   /** The message omits the name, which may be a secret that was written in its place. */
   #variable(name: string): string {
-    const value = Object.hasOwn(process.env, name) ? process.env[name] : undefined;
+    const value = Object.hasOwn(this.env, name) ? this.env[name] : undefined;
     const secret = trimInvisible(value ?? '');
     if (secret === '') refuse('EINVAL', 'this variable is not set, or is blank', 'Give its name without a $.');
     this.variables.push(name);
+    checkIsNoStandIn(secret, 'the variable');
     return secret;
   }
 
-  /** Returns the rule as a pool stores it, or null if it is to be removed. */
-  async #rule(value: Value, id: string): Promise<{ rule: Rule; namesStatus: boolean } | null> {
-    if (isNone(value)) return null;
+  /** Returns the rule as a pool stores it, null if it is to be removed, or undefined after a mistake. */
+  async #rule(value: Value, id: string): Promise<{ rule: Rule | null; disabled?: Located<boolean> } | undefined> {
+    if (isNone(value)) return { rule: null };
     const mistakes = this.file.mistakes.length;
     const fields = await this.file.fields(value, {
       prefix: textOf,
@@ -192,7 +225,7 @@ class ConfigReader {
       disabled: flagOf,
     });
     // A check of the remaining fields would report mistakes that are none.
-    if (this.file.mistakes.length > mistakes) return null;
+    if (this.file.mistakes.length > mistakes) return undefined;
     const rule = ruleOf(id, {
       prefix: fields.prefix?.value,
       tag: fields.tag?.value,
@@ -205,13 +238,12 @@ class ConfigReader {
       keepNoncurrent: fields['keep-noncurrent']?.value,
       expireMarkers: fields['expire-markers']?.value === true ? true : undefined,
       abortUploads: fields['abort-uploads']?.value,
-      disabled: fields.disabled?.value === true ? true : undefined,
     });
     const [valid = rule] = validConfiguration({ Rules: [rule] }).Rules;
-    return { rule: valid, namesStatus: fields.disabled !== undefined };
+    return { rule: valid, ...(fields.disabled && { disabled: fields.disabled }) };
   }
 
-  async #schedule(value: Value): Promise<{ counts: ScheduleChange; budget: BudgetChange }> {
+  async #schedule(value: Value) {
     const countOf = (count: Value): number => parseLast(textOf(count));
     const amountOf = (amount: Value, name: string): string => parseAmount(textOf(amount), name);
     const fields = await this.file.fields(value, {
@@ -226,42 +258,38 @@ class ConfigReader {
     });
     const counts = Object.fromEntries(PERIODS.map((period) => [period, fields[period]?.value]));
     changedSchedule(NO_SCHEDULE, counts);
-    const budget = {
-      max_history: fields['max-history']?.value,
-      min_free: fields['min-free']?.value,
-      rewrite_guard: fields['rewrite-guard']?.value,
-    };
-    return { counts, budget };
+    return fields;
   }
 }
 
 export type Sections = Awaited<ReturnType<ConfigReader['sections']>>;
 export type WantedUser = Awaited<ReturnType<ConfigReader['user']>>;
 export type WantedBucket = Awaited<ReturnType<ConfigReader['bucket']>>;
-export type WantedQuota = Awaited<ReturnType<ConfigReader['quota']>>;
 
 export interface Config extends Pick<ConfigReader, 'variables' | 'warnings'> {
   /** As it was typed. */
   readonly file: string;
   readonly sections: Sections;
+  /** The mistakes that concern single subjects. The sections lack the fields that have them. */
+  readonly mistakes: readonly PlacedMistake[];
 }
 
 export const withPlace = (file: string, { line, message }: Mistake): string => `${file}:${line}: ${message}`;
 
-/** Prints the mistakes. @throws OperatingError EINVAL if there are any */
-export function refuseMistakes(output: Output, file: string, found: readonly Mistake[]): void {
-  if (found.length === 0) return;
-  const mistakes = found.toSorted((a, b) => a.line - b.line);
-  for (const mistake of mistakes) output.note(withPlace(file, mistake));
-  output.result({ file, mistakes });
-  refuse('EINVAL', `the file has ${mistakes.length === 1 ? 'a mistake' : 'mistakes'}, so none of it was applied`);
-}
+/** Nobody can tell which subjects such a mistake concerns. The schedule is a subject itself. */
+const spoilsFile = ({ path }: PlacedMistake): boolean => path.length < 2 && path[0] !== 'snapshots';
 
-/** @throws OperatingError */
-export async function readConfig(output: Output, file: string): Promise<Config> {
+/** @throws OperatingError EINVAL if the file as a whole cannot be used; it has then printed the mistakes */
+export async function readConfig(output: Output, file: string, env = process.env): Promise<Config> {
   const yaml = new YamlFile(await readSavedText(file, 'the configuration', output));
-  const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'));
+  const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'), env);
   const sections = await reader.sections();
-  refuseMistakes(output, file, yaml.mistakes);
-  return { file, sections, variables: reader.variables, warnings: reader.warnings };
+  const mistakes = yaml.mistakes.toSorted((a, b) => a.line - b.line);
+  if (!mistakes.some(spoilsFile)) {
+    return { file, sections, mistakes, variables: reader.variables, warnings: reader.warnings };
+  }
+
+  for (const mistake of mistakes) output.note(withPlace(file, mistake));
+  output.result({ file, mistakes: mistakes.map(({ line, message }) => ({ line, message })) });
+  refuse('EINVAL', `the file has ${mistakes.length === 1 ? 'a mistake' : 'mistakes'}, so none of it was applied`);
 }

@@ -20,6 +20,11 @@ export interface Mistake {
   readonly message: string;
 }
 
+export interface PlacedMistake extends Mistake {
+  /** The names of the fields that lead to the mistake. A mistake in the syntax has none. */
+  readonly path: readonly string[];
+}
+
 export interface Located<T> {
   readonly line: number;
   readonly value: T;
@@ -52,11 +57,13 @@ export function sentenceOf(thrown: unknown): string {
 }
 
 export class YamlFile {
-  readonly mistakes: Mistake[] = [];
+  readonly mistakes: PlacedMistake[] = [];
   /** It is empty if the text is not YAML. */
   readonly root: Value = { line: 1, content: '' };
   readonly #lines = new LineCounter();
   readonly #anchors = new Map<string, { readonly content: Value['content']; readonly values: number }>();
+  /** The names of the fields that are being read. */
+  readonly #path: string[] = [];
   #values = 0;
 
   constructor(text: string) {
@@ -74,9 +81,11 @@ export class YamlFile {
     if (this.mistakes.length === 0) this.root = this.#convert(contents, this.#lineOf(contents, 1));
   }
 
-  note(line: number, message: string): void {
+  /** @param field the field with the mistake, if it lies below the one that is being read */
+  note(line: number, message: string, field?: string): void {
+    const path = field === undefined ? [...this.#path] : [...this.#path, field];
     const isRepeated = this.mistakes.at(-1)?.line === line && this.mistakes.at(-1)?.message === message;
-    if (!isRepeated) this.mistakes.push({ line, message });
+    if (!isRepeated) this.mistakes.push({ line, message, path });
   }
 
   /** Reads a mapping whose names the user chooses. An entry with a mistake is left out. */
@@ -87,11 +96,13 @@ export class YamlFile {
       return found;
     }
     for (const [name, each] of content) {
+      this.#path.push(name);
       try {
         found.set(name, { line: each.line, value: await read(each, name) });
       } catch (thrown) {
         this.note(each.line, `${name}: ${sentenceOf(thrown)}`);
       }
+      this.#path.pop();
     }
     return found;
   }
@@ -132,7 +143,8 @@ export class YamlFile {
     const fields = new Map<string, Value>();
     for (const { key, value } of node.items) {
       const keyLine = this.#lineOf(key, line);
-      const { content: name } = this.#convert(key, keyLine);
+      // A name is always text, even IAM's condition operator Null.
+      const name = isScalar(key) && key.value === null ? key.source : this.#convert(key, keyLine).content;
       if (typeof name !== 'string' || name === '') this.note(keyLine, 'expected a name before the colon.');
       else if (fields.has(name)) this.note(keyLine, `${name}: it is already given in line ${fields.get(name)?.line}.`);
       else fields.set(name, this.#convert(value, keyLine));

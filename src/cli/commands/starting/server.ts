@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { checkOperator } from '../../../admin/access/operator-account.js';
-import { ROOT_USER } from '../../../admin/accounts/root.js';
+import { ROOT_USER } from '../../../admin/accounts/names.js';
 import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
 import { systemClock } from '../../../base/async/clock.js';
@@ -124,8 +124,10 @@ async function ensureBucket(client: Client, name: string): Promise<void> {
 async function ensureConfig({ output }: Session, client: Client, config: Config | undefined): Promise<string[]> {
   if (config === undefined) return [];
   const { applyConfig } = await import('../apply/apply-config.js');
-  const { warnings, error } = await applyConfig(output, client, config, { atStart: true });
+  const { report, error, stopsServer } = await applyConfig(output, client, config, { atStart: true });
+  const { warnings } = report;
   if (error === undefined) return warnings;
+  if (!stopsServer) return [...warnings, `not all of the file was applied: ${error.message}.`];
   output.warnings(warnings);
   return refuse(
     error.code,

@@ -31,7 +31,7 @@ export interface SiteCluster {
 
 export interface SiteOptions {
   readonly cluster?: SiteCluster | undefined;
-  readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'readOnlyReason'> & {
+  readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'managed' | 'readOnlyReason'> & {
     readonly diskSet: { readonly membership: { readonly poolId: Uuid; readonly poolName?: string } };
   };
   readonly clock: Clock;
@@ -116,25 +116,37 @@ export class Site implements SiteOptions {
 
   async exportAccounts(): Promise<Buffer> {
     const { exportAccounts } = await import('../transfer/accounts.js');
-    return exportAccounts(this.pool.namespace.objects.accounts);
+    return exportAccounts(this.pool.namespace.objects.accounts, await this.pool.managed.export());
   }
 
-  /** Returns notes. A failure is one of them, because it must not hold up the files. */
-  async importAccounts(source: Uuid, accounts: Buffer | undefined, isWanted: boolean): Promise<string[]> {
+  /**
+   * Returns notes. A failure is one of them, because it must not hold up the files.
+   * @param isRestore see `ManagedEntries.import`
+   */
+  async importAccounts(
+    source: Uuid,
+    accounts: Buffer | undefined,
+    isWanted: boolean,
+    isRestore = false,
+  ): Promise<string[]> {
     if (accounts === undefined) {
       return isWanted ? ['The copy has no accounts, because the sender did not give --accounts.'] : [];
     }
     if (!isWanted) {
       return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
     }
-    const { importAccounts } = await import('../transfer/accounts.js');
+    const { importAccounts, managedEntriesIn } = await import('../transfer/accounts.js');
     const receiver = {
       accounts: this.pool.namespace.objects.accounts,
       index: this.pool.index,
       secrets: this.pool.secrets,
     };
     return this.#imports
-      .enqueue(() => importAccounts(receiver, source, accounts))
+      .enqueue(async () => {
+        // The record comes first, so that no start meets the accounts without their revocations.
+        await this.pool.managed.import(managedEntriesIn(accounts), source, isRestore);
+        return importAccounts(receiver, source, accounts);
+      })
       .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);
   }
 

@@ -109,7 +109,8 @@ export class RestorePlanner {
     const { site, download, options, isCopy } = this;
     const destination = await this.#destination();
     const accounts = await download.accounts();
-    this.notes.push(...(await site.importAccounts(download.outgoing.transfer.source, accounts, options.accounts)));
+    const { source } = download.outgoing.transfer;
+    this.notes.push(...(await site.importAccounts(source, accounts, options.accounts, true)));
 
     const strangers = isCopy || options.exact || this.#isOwn ? [] : await this.#strangers(accounts);
     const hasOriginals = await this.#hasOriginals();

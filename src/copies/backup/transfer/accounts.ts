@@ -23,6 +23,7 @@ import {
   type AccountView,
 } from '../../../engine/namespace/api/accounts.js';
 import { ACCOUNT_LIMITS as MAX } from '../../../engine/namespace/limits.js';
+import { exportedEntriesSchema, type ExportedEntries } from '../../../pool/managed-entries.js';
 
 /**
  * Version 1 has no policies of keys. A release that knows only that would ignore them, so it must refuse an export that
@@ -124,7 +125,7 @@ function describe(view: AccountView): Exported {
 }
 
 /** The result holds the secrets of all access keys. Equal accounts give equal bytes. @throws OperatingError ENOKEY */
-export function exportAccounts(accounts: AccountView): Buffer {
+export function exportAccounts(accounts: AccountView, managed: ExportedEntries = []): Buffer {
   // The receiver would replace or delete what may be the last copy of these secrets.
   if (accounts.accessKeys().some(({ unopened }) => unopened !== undefined)) {
     refuse(
@@ -134,7 +135,14 @@ export function exportAccounts(accounts: AccountView): Buffer {
     );
   }
   const version = accounts.accessKeys().some(({ policy }) => policy !== undefined) ? VERSION : 1;
-  return Buffer.from(JSON.stringify({ version, ...describe(accounts) }));
+  return Buffer.from(JSON.stringify({ version, ...describe(accounts), ...(managed.length > 0 && { managed }) }));
+}
+
+/** Returns the record of `ostraka apply` in an export. Earlier releases ignore it. @throws OperatingError EBADMSG */
+export function managedEntriesIn(bytes: Buffer): ExportedEntries {
+  const schema = v.pipe(v.string(), v.parseJson(), v.object({ managed: v.optional(exportedEntriesSchema, []) }));
+  const parsed = v.safeParse(schema, bytes.toString());
+  return parsed.success ? parsed.output.managed : refuse('EBADMSG', 'the accounts in the copy cannot be read');
 }
 
 /** An error names the place of a bad value but not the value, which may be a secret. */

@@ -107,8 +107,8 @@ export interface Accounts extends AccountView {
    * than once, and must have no other effect.
    */
   edit<T>(body: (edit: AccountEdit) => T): Promise<T>;
-  /** Returns a copy in memory, on which changes can be tried. */
-  scratch(): Pick<Accounts, 'edit'>;
+  /** Returns a copy in memory, on which changes can be tried. Without buckets, any user can be deleted. */
+  scratch(options?: { readonly hasBuckets: boolean }): AccountView & Pick<Accounts, 'edit'>;
   /** Adds an access key, and creates or replaces its user in the same transaction. */
   addKey(user: User, key: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey>;
 }

@@ -16,7 +16,15 @@ import { pages } from '../../../metadata/index/kv/pages.js';
 import * as rows from '../../../metadata/index/schema/account-rows.js';
 import { decodeProvider, decodeTrustPolicy, type ProviderRow } from '../../../metadata/index/schema/sso-rows.js';
 import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
-import type { AccessKey, AccountEdit, Accounts, Provider, TrustPolicy, User } from '../../namespace/api/accounts.js';
+import type {
+  AccessKey,
+  AccountEdit,
+  Accounts,
+  AccountView,
+  Provider,
+  TrustPolicy,
+  User,
+} from '../../namespace/api/accounts.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Tables, TableView } from './account-tables.js';
@@ -166,18 +174,19 @@ export class AccountStore extends TableView<Tables> implements Accounts {
     return done === undefined ? this.#edit(body, true) : done.result;
   }
 
-  scratch(): Pick<Accounts, 'edit'> {
+  scratch({ hasBuckets } = { hasBuckets: true }): AccountView & Pick<Accounts, 'edit'> {
     const { metadataStore, clock, random } = this.options;
     const tables = this.copyTables();
-    return {
-      async edit(body) {
+    const buckets = hasBuckets ? metadataStore.buckets : new Map<number, never>();
+    return Object.assign(new TableView(tables), {
+      async edit<T>(body: (edit: AccountEdit) => T): Promise<T> {
         await clock.yield();
-        const edit = new AccountTransaction(tables, { random, buckets: metadataStore.buckets }, clock.now().seconds);
+        const edit = new AccountTransaction(tables, { random, buckets }, clock.now().seconds);
         const result = body(edit);
         edit.apply();
         return result;
       },
-    };
+    });
   }
 
   addKey(user: User, { id, secret }: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey> {

@@ -142,7 +142,10 @@ export const rootKeysKey = (): Buffer => settingKey('server-root-keys');
 /** This row holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
 export const serverSettingsKey = (): Buffer => settingKey('server-settings');
 
-/** This row holds, sealed, digests of what `ostraka apply` and `server --config` have applied. */
+/** These rows hold, sealed, the entries that the files of `ostraka apply` manage (pool/managed-entries.ts). */
+export const managedEntriesKey = (row: number): Buffer => settingKey(`.managed/${row}`);
+
+/** This row holds, sealed, digests of what `ostraka apply` and `server --config` of release 0.5 have applied. */
 export const appliedFactsKey = (): Buffer => settingKey('applied-facts');
 
 /** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */

@@ -1,7 +1,7 @@
 /**
- * Records what the files of `ostraka apply` have said, so that a later run can tell a new wish from one that the
- * operator has undone. A fact is the digest of a topic followed by that of its value. A value may be a secret key, so
- * the row is sealed, and no answer lists it.
+ * The record that `ostraka apply` of release 0.5 keeps. That command can still use it through `--endpoint`, and
+ * released-facts.ts takes it over. A fact is the digest of a topic followed by that of its value. A value may be a
+ * secret key, so the row is sealed, and no answer lists it.
  */
 import * as v from 'valibot';
 import { Mutex } from '../../base/async/mutex.js';
@@ -14,17 +14,17 @@ import { operation } from '../api/operation.js';
 import { FACT_HALF_CHARACTERS, FILE_FACTS_MAX, RECORDED_FACTS_MAX } from '../limits.js';
 
 const fact = v.pipe(text, v.regex(new RegExp(`^[\\w-]{${2 * FACT_HALF_CHARACTERS}}$`)));
-const topicOf = (each: string): string => each.slice(0, FACT_HALF_CHARACTERS);
+export const topicOf = (each: string): string => each.slice(0, FACT_HALF_CHARACTERS);
 
 /** Sealing may need a transaction of its own, so the row cannot be read and written in one. */
 const changing = new Mutex();
 
 /** Returns undefined if the row is damaged, or if the pool has lost the key of its secrets. */
-async function readFacts({ index, secrets }: Pool): Promise<string[] | undefined> {
+export async function readFacts({ index, secrets }: Pool): Promise<string[] | undefined> {
   const row = await index.get(appliedFactsKey());
   if (row === undefined) return [];
   try {
-    return secrets.open(decodeSetting(row)).split(' ');
+    return secrets.open(decodeSetting(row)).match(/\S+/g) ?? [];
   } catch (error) {
     crashOnBug(error);
     return undefined;
@@ -50,9 +50,20 @@ async function storeFacts(
   await index.durable();
 }
 
+export function dropTopics(pool: Pool, topics: ReadonlySet<string>): Promise<void> {
+  return changing.enqueue(async () => {
+    const before = (await readFacts(pool)) ?? [];
+    const kept = before.filter((each) => !topics.has(topicOf(each)));
+    const row = kept.length === 0 ? undefined : encodeSetting(await pool.secrets.seal(kept.join(' ')));
+    await pool.index.transact((tx) =>
+      row === undefined ? tx.delete(appliedFactsKey()) : tx.put(appliedFactsKey(), row),
+    );
+  });
+}
+
 export const applyRecordOperation = operation({
   name: 'apply-record',
-  summary: 'Look up or record the digests of what "ostraka apply" has applied',
+  summary: 'Look up or record the digests that "ostraka apply" of release 0.5 keeps',
   access: 'token',
   route: 'accounts',
   changes: ({ store }) => store !== undefined,

@@ -1,0 +1,91 @@
+/** The two ways to take a planned step: on the pool, with its record, or as the rehearsal of a dry run. */
+import { ignoreFailure } from '../../base/errors.js';
+import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
+import { readOnlyError } from '../../metadata/index/api/index-store.js';
+import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js';
+import { groupOperations } from '../accounts/groups.js';
+import { keyOperations } from '../accounts/keys.js';
+import { policyOperations } from '../accounts/policies.js';
+import { userOperations } from '../accounts/users.js';
+import type { Host, Origin } from '../api/host.js';
+import { fieldsOf } from '../monitoring/audit/filter.js';
+import { parseEntryId, type ApplyMode, type EntryName } from './entries.js';
+import type { EntryChange } from './field.js';
+import { isKnownField, isPoolWide, storedForm } from './fields.js';
+import { readPoolState } from './pool-state.js';
+import type { ApplySender } from './requests.js';
+
+/** The value that a step gives an entry, and the entry's record afterwards, by the entry's id. */
+export type Intents = ReadonlyMap<string, NonNullable<ManagedEntry['pending']>>;
+
+/** Carries out a change, and resolves with the warnings of its operations. @throws OperatingError */
+export type StepExecutor = (entry: EntryName, change: EntryChange, intents: Intents) => Promise<string[]>;
+
+function warningsIn(answer: unknown): string[] {
+  const { warnings } = fieldsOf(answer);
+  return Array.isArray(warnings) ? warnings.map(String) : [];
+}
+
+/** Completes or drops the records of the changes that have begun, as the pool's state shows. It changes only memory. */
+export async function settlePending(host: Host, send: ApplySender, record: ManagedRecord): Promise<void> {
+  for (const [id, { pending, ...before }] of record.entries()) {
+    const entry = parseEntryId(id);
+    if (pending === undefined || entry === undefined || !isKnownField(entry)) continue;
+    const partition = isPoolWide(entry) ? Number(entry.item ?? 0) : undefined;
+    const pool = await readPoolState(host, send, { subjects: [entry], partition });
+    record.set(id, storedForm(entry, pool) === pending.value ? pending.entry : before);
+  }
+}
+
+/** The record learns of a change before the pool gets it, so no crash can separate the two. */
+export function poolExecutor(host: Host, send: ApplySender, record: ManagedRecord, mode: ApplyMode): StepExecutor {
+  const recordIntents = async (intents: Intents): Promise<void> => {
+    for (const [id, pending] of intents) record.set(id, { ...record.get(id), pending });
+    await record.save();
+    // Within one log, the order of the entries is enough (I4).
+    if (host.cluster !== undefined) await host.pool.index.durable();
+  };
+
+  return async (entry, { requests, restricts, grants }, intents) => {
+    const partition = isPoolWide(entry) && mode.partition !== 'all' ? mode.partition : undefined;
+    const isRevocation = restricts === true && grants !== true;
+    const warnings: string[] = [];
+    try {
+      // A revocation must not wait for a record that cannot be written. The run reports that failure at its end.
+      await recordIntents(intents).catch(isRevocation ? ignoreFailure : undefined);
+      for (const request of requests) {
+        const answer = await send(request, partition);
+        warnings.push(...warningsIn(answer));
+      }
+    } catch (thrown) {
+      // The change may have been made although its answer is lost. If the pool cannot tell now, the next run asks.
+      await settlePending(host, send, record).catch(ignoreFailure);
+      throw thrown;
+    }
+    return warnings;
+  };
+}
+
+const ACCOUNT_OPERATIONS = [...policyOperations, ...groupOperations, ...userOperations, ...keyOperations];
+
+/** Runs the operations on accounts against a copy in memory. The fields predict what the other operations refuse. */
+export async function rehearsingExecutor(host: Host, origin: Origin): Promise<StepExecutor> {
+  // A pool that is read-only only because it was opened for this dry run has no such problem.
+  const status = host.pool.index.writable ? undefined : await host.status();
+  const isReadOnly = status?.problems.some(({ code }) => code === 'read-only') === true;
+  // The planner knows which buckets a user will own by then.
+  const accounts = host.store.accounts.scratch({ hasBuckets: false });
+  const store = Object.create(host.store, { accounts: { value: accounts } }) as ObjectStore;
+  const stage = { ...host, store, cluster: undefined };
+
+  return async (_, { requests }) => {
+    if (isReadOnly) throw readOnlyError(host.pool.index.refusalCode);
+    const warnings: string[] = [];
+    for (const request of requests) {
+      const operation = ACCOUNT_OPERATIONS.find(({ name }) => name === request.verb);
+      const answer = await operation?.run(stage, request, origin);
+      warnings.push(...warningsIn(answer));
+    }
+    return warnings;
+  };
+}

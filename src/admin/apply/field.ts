@@ -1,0 +1,85 @@
+/** What the planner needs to know about each field of a subject. The files `*-fields.ts` define the fields. */
+import * as v from 'valibot';
+import { integer } from '../../base/data/schemas.js';
+import { formatBytes } from '../../base/values/size.js';
+import { canonicalJson, parseDocument, type ApplyMode, type EntryName, type Subject } from './entries.js';
+import type { PoolState } from './pool-state.js';
+import type { ApplyRequest } from './requests.js';
+
+export interface PlanView {
+  /** The state of the pool after the changes so far. */
+  readonly pool: PoolState;
+  readonly mode: ApplyMode;
+  /** Returns the value that the file or pruning gives an entry, or undefined if neither does. */
+  wanted(entry: EntryName): unknown;
+  /** Returns true if a file has applied the entry at some time. */
+  wasApplied(entry: EntryName): boolean;
+  hasMistake(subject: Subject): boolean;
+}
+
+/** The step that gives an entry another value. */
+export interface EntryChange {
+  /** Words such as "attach the policy". They contain no secret. */
+  readonly action: string;
+  readonly requests: readonly ApplyRequest[];
+  /** The change may give somebody access, remove a protection, or let the pool delete data. */
+  readonly grants?: boolean;
+  /** The change may take access away. */
+  readonly restricts?: boolean;
+  /** The other subjects that must exist. */
+  readonly needs?: readonly Subject[];
+  /** Why the pool would refuse the requests. */
+  readonly refusal?: string | false | undefined;
+  readonly warning?: string | false;
+  /** The other entries to which the requests give their wanted values. */
+  readonly covers?: readonly EntryName[];
+  /** The values that other entries get as a consequence. */
+  readonly implies?: readonly (readonly [EntryName, unknown])[];
+  /** The value that the entry has afterwards, if a second step must follow. */
+  readonly reaches?: { readonly value: unknown };
+}
+
+export interface EntryField<Value = unknown> {
+  /** The values that a file can give. The pool's value may also be MIXED. */
+  readonly schema: v.GenericSchema<unknown, Value>;
+  /** Returns the value of an entry that nothing has set. Pruning restores it. */
+  initial(entry: EntryName, pool: PoolState): Value;
+  /** Returns the part of a value that counts in a comparison. The default is all of it. */
+  meaning?(value: Value): unknown;
+  /** Returns the place of the change among those of its subject. The default is 0, and lower ones come first. */
+  rank?(entry: EntryName, wanted: Value, view: PlanView): number;
+  change(entry: EntryName, wanted: Value, view: PlanView): EntryChange;
+  /** Returns sentences about what a left-over still does, if that matters. */
+  effect?(entry: EntryName, view: PlanView): string | undefined;
+  /** Returns why pruning leaves an entry as it is, if it does. */
+  keeps?(entry: EntryName, view: PlanView): string | false;
+}
+
+/** Checks the parts of a field against its schema. The planner passes them only what the schema has accepted. */
+export const defineField = <Value>(field: EntryField<Value>): EntryField => field;
+
+export const switchField = { schema: v.boolean(), initial: () => false } as const;
+
+export const quoteNames = (names: readonly string[]): string => names.map((name) => `"${name}"`).join(', ');
+
+/** Returns true if a policy may have a statement that denies something. */
+export function hasDeny(document: unknown): boolean {
+  return typeof document === 'string' && /"deny"/i.test(canonicalJson(parseDocument(document)));
+}
+
+export function quotaField(unit: 'bytes' | 'inodes'): EntryField {
+  const format = unit === 'bytes' ? formatBytes : String;
+  return defineField({
+    schema: v.nullable(integer(0)),
+    initial: () => null,
+    rank: () => 8,
+    change: ({ kind, name }, limit) => ({
+      action: limit === null ? `remove the limit on ${unit}` : `limit the ${unit} to ${format(limit)}`,
+      requests: [
+        kind === 'user'
+          ? { verb: 'quota-owner-set', user: name, [unit]: limit }
+          : { verb: 'quota-set', bucket: name, [unit]: limit },
+      ],
+    }),
+  });
+}

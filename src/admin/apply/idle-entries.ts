@@ -1,0 +1,33 @@
+/** Finds the keys and the lifecycle rules of a file that have no effect, although the file does not say so. */
+import { storedKey } from './account-fields.js';
+import type { Agenda, AgendaItem } from './agenda.js';
+import { describeSubject, EXISTS, sibling, type EntryName, type Finding } from './entries.js';
+import { isPresent } from './fields.js';
+
+function staysDisabled(entry: EntryName, agenda: Agenda): boolean {
+  return agenda.pool.values.get(entry) === true && agenda.get(entry) === undefined;
+}
+
+function reasonOfIdleness(item: AgendaItem, agenda: Agenda): string | undefined {
+  const { kind, name, field } = item;
+  if (field === 'rule') {
+    const rule = `the lifecycle rule "${item.item}"`;
+    if (staysDisabled(sibling(item, 'rule disabled', item.item), agenda)) return `${rule} stays disabled.`;
+    const isHeld = agenda.pool.buckets.get(name)?.areRulesHeld === true;
+    return isHeld ? `${rule} is held until you run "ostraka lifecycle confirm".` : undefined;
+  }
+  if (kind !== 'key' || field !== EXISTS) return undefined;
+  if (agenda.pool.expiredKeys.has(name)) return 'it has expired.';
+  if (staysDisabled(sibling(item, 'disabled'), agenda)) return 'it stays disabled.';
+  const user = { kind: 'user', name: storedKey(name, agenda)?.user ?? '', field: 'disabled' } as const;
+  return staysDisabled(user, agenda) ? 'its user stays disabled.' : undefined;
+}
+
+export function findIdleEntries(items: readonly AgendaItem[], agenda: Agenda): Finding[] {
+  const present = items.filter((item) => item.origin === 'file' && isPresent(item, agenda.pool));
+  return present.flatMap((item): Finding[] => {
+    const reason = reasonOfIdleness(item, agenda);
+    if (reason === undefined) return [];
+    return [{ outcome: 'warning', line: item.line, subject: describeSubject(item), action: '', reason }];
+  });
+}

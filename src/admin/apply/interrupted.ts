@@ -1,0 +1,24 @@
+/** Completes the record of a change that a crash has interrupted, before anybody else can change the entry. */
+import { asOperatingError } from '../../base/errors.js';
+import type { Host } from '../api/host.js';
+import { senderFor } from './requests.js';
+
+/** A failure is only logged, because the next run of `ostraka apply` tries again. */
+export async function settleInterruptedApply(host: Host): Promise<void> {
+  if (!host.pool.index.writable) return;
+  const ended = new AbortController();
+  const send = senderFor(host, { connection: ended.signal, caller: undefined });
+  try {
+    await host.pool.managed.edit(async (record) => {
+      if (record.entries().every(([, { pending }]) => pending === undefined)) return;
+      const { settlePending } = await import('./executors.js');
+      await settlePending(host, send, record);
+      await record.save();
+    });
+  } catch (thrown) {
+    const { code } = asOperatingError(thrown);
+    host.log('warn', 'an interrupted change of "ostraka apply" is not recorded yet', { code });
+  } finally {
+    ended.abort();
+  }
+}

@@ -1,0 +1,99 @@
+/** The operations behind `ostraka apply` and `ostraka server --config`. README.md describes the design. */
+import { Buffer } from 'node:buffer';
+import { promisify } from 'node:util';
+import { gunzip } from 'node:zlib';
+import * as v from 'valibot';
+import { about, text } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
+import type { Host, Origin } from '../api/host.js';
+import { operation } from '../api/operation.js';
+import { PagedTask } from '../api/paged-task.js';
+import { FILE_CONTENTS_BYTES_MAX } from '../limits.js';
+import { steps as taskSteps, taskPageSchema } from '../snapshots/task-pages.js';
+import {
+  applyModeFields,
+  applyProgressSchema,
+  entryId,
+  fileContentsSchema,
+  findingSchema,
+  type ApplyMode,
+  type ApplyProgress,
+  type FileContents,
+  type Finding,
+} from './entries.js';
+import { applyRecordOperation } from './released-record.js';
+
+/** A message names the place of a bad value but not the value, which may be a secret. */
+async function unpackContents(packed: string): Promise<FileContents> {
+  const limit = { maxOutputLength: FILE_CONTENTS_BYTES_MAX };
+  const json = await promisify(gunzip)(Buffer.from(packed, 'base64'), limit).catch((thrown: unknown) => {
+    // The errors of zlib have codes of their own.
+    if (!/^(Z_|ERR_BUFFER_TOO_LARGE)/.test(String((thrown as { code?: unknown }).code))) throw thrown;
+    return refuse('EINVAL', 'the contents are too large, or not compressed with gzip');
+  });
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), fileContentsSchema), json.toString(), { abortEarly: true });
+  if (!parsed.success) refuse('EINVAL', `the contents are not valid at "${v.getDotPath(parsed.issues[0]) ?? ''}"`);
+
+  const { fieldFor, isKnownField } = await import('./fields.js');
+  const invalid = parsed.output.entries.find((each) => !isKnownField(each) || !v.is(fieldFor(each).schema, each.value));
+  if (invalid !== undefined) refuse('EINVAL', `the entry "${entryId(invalid)}" is not valid`);
+  return parsed.output;
+}
+
+async function startApplying(host: Host, { caller }: Origin, packed: string, mode: ApplyMode) {
+  const file = await unpackContents(packed);
+  const { applyFile } = await import('./run.js');
+  const progress = { total: 0, examined: 0, unchanged: 0, stops_server: false };
+  return new PagedTask<Finding, ApplyProgress>(host.clock, progress, async (task) => {
+    let isCancelled = false;
+    void task.cancelled.then(() => (isCancelled = true));
+    // The run holds the record, so it must not wait for a slow reader. The limit on entries bounds its findings.
+    const observer = {
+      progress,
+      report: (finding: Finding) => task.add(finding),
+      checkWanted(): void {
+        if (isCancelled) refuse('ECANCELED', 'the run was interrupted', 'Run the command again to complete it.');
+      },
+    };
+    // A step that has begun is completed and recorded even if the caller goes, so it needs a connection of its own.
+    const ended = new AbortController();
+    await applyFile(host, { connection: ended.signal, caller }, file, mode, observer).finally(() => ended.abort());
+  });
+}
+
+const common = {
+  access: 'token',
+  route: 'accounts',
+  answer: taskPageSchema(findingSchema, applyProgressSchema),
+  steps: { ...taskSteps, verb: 'apply-more' },
+} as const;
+
+export const applyOperations = [
+  operation({
+    name: 'apply-config',
+    summary: 'Compare the entries of a file with the pool and its record, and apply them',
+    ...common,
+    changes: ({ dryRun }) => !dryRun,
+    // A dry run says whether a secret is the right one.
+    discloses: true,
+    request: {
+      contents: about('The entries that "ostraka apply" reads from a file: JSON, with gzip, in base64.', text),
+      ...applyModeFields,
+    },
+    audit: { fields: ['prune', 'atStart', 'partition'] },
+    async run(host, { contents, ...mode }, origin) {
+      const task = await startApplying(host, origin, contents, mode);
+      return host.tasks.begin(origin.connection, 'apply', task);
+    },
+  }),
+  operation({
+    name: 'apply-more',
+    summary: 'Fetch the next page of apply-config',
+    ...common,
+    answer: taskPageSchema(v.unknown(), v.unknown()),
+    changes: false,
+    request: {},
+    run: ({ tasks }, _, { connection }) => tasks.more(connection),
+  }),
+  applyRecordOperation,
+];

@@ -1,0 +1,100 @@
+/** The fields for the settings of a pool, and for its snapshot schedule. */
+import * as v from 'valibot';
+import { integer, text } from '../../base/data/schemas.js';
+import { plural } from '../../base/plural.js';
+import { effectiveSettings, settingKey, settingsSchema } from '../../pool/config/settings.js';
+import { DEFAULT_BUDGET, type BudgetChange } from '../../pool/jobs/snapshot-budget.js';
+import { NO_SCHEDULE, PERIODS, type Period, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
+import { amountText } from '../monitoring/api/budget-text.js';
+import { sibling, type EntryName } from './entries.js';
+import { defineField, type EntryField, type PlanView } from './field.js';
+import type { ApplyRequest } from './requests.js';
+
+const scope = ({ mode }: PlanView): 'all' | 'one' => (mode.partition === 'all' ? 'all' : 'one');
+
+export const settingFields = {
+  value: defineField({
+    schema: settingsSchema,
+    initial({ name }, pool) {
+      const { field } = settingKey(name);
+      return v.parse(settingsSchema, { [field]: pool.initialSettings[field] });
+    },
+    change: ({ name }, settings, view) => ({
+      action: `set to ${settingKey(name).format(effectiveSettings(settings))}`,
+      requests: [{ verb: 'settings', settings, partitions: scope(view) }],
+      grants: (settings.uploadExpiryDays ?? settings.snapshotKeep) !== undefined,
+    }),
+  }),
+};
+
+function changeSchedule(counts: Partial<Schedule>, budget: BudgetChange | undefined, view: PlanView): ApplyRequest[] {
+  const change = { verb: 'snapshot-schedule', counts, budget, partitions: scope(view) } as const;
+  return scope(view) === 'all' ? [{ verb: 'snapshot-schedule-default', counts, budget }, change] : [change];
+}
+
+/** Returns the counts that the pool has, or that it will have once the file is applied. */
+function scheduleIn(entry: EntryName, view: PlanView, isFinal: boolean): Schedule {
+  const schedule = { ...NO_SCHEDULE };
+  for (const period of PERIODS) {
+    const count = sibling(entry, period, entry.item);
+    const value = (isFinal ? view.wanted(count) : undefined) ?? view.pool.values.get(count);
+    if (typeof value === 'number') schedule[period] = value;
+  }
+  return schedule;
+}
+
+const total = (schedule: Schedule): number => PERIODS.reduce((sum, period) => sum + schedule[period], 0);
+
+function countField(period: Period): EntryField {
+  return defineField({
+    schema: integer(0, SCHEDULE_COUNT_MAX),
+    initial: () => 0,
+    // The counts that rise most come first, because a lower one deletes snapshots that a higher one would keep.
+    rank: (entry, count, view) => scheduleIn(entry, view, false)[period] - count,
+    change(entry, count, view) {
+      const before = scheduleIn(entry, view, false);
+      // A schedule that is off deletes nothing, whereas one with a part of its counts would.
+      if (total(scheduleIn(entry, view, true)) === 0) {
+        const covers = PERIODS.filter((each) => before[each] > 0).map((each) => sibling(entry, each, entry.item));
+        return { action: 'take none', requests: changeSchedule(NO_SCHEDULE, undefined, view), covers, grants: true };
+      }
+      const isTooMany = total({ ...before, [period]: count }) > SCHEDULE_COUNT_MAX;
+      return {
+        action: `keep ${count} ${period}`,
+        requests: changeSchedule({ [period]: count }, undefined, view),
+        grants: count < before[period],
+        refusal: isTooMany && `the counts of a schedule may add up to at most ${SCHEDULE_COUNT_MAX}`,
+      };
+    },
+    effect: () => `The pool still takes and keeps ${period} snapshots.`,
+    keeps(entry, view) {
+      if (total(scheduleIn(entry, view, true)) === 0) return false;
+      const count = view.pool.countExpired({ ...scheduleIn(entry, view, false), [period]: 0 });
+      return count > 0 && `That would delete ${plural(count, 'snapshot')}. If you mean that, write "${period}: 0".`;
+    },
+  });
+}
+
+function budgetField(part: keyof BudgetChange): EntryField {
+  return defineField<string | boolean>({
+    schema: part === 'rewrite_guard' ? v.boolean() : text,
+    initial: () => DEFAULT_BUDGET[part],
+    // The budget comes before the counts, so that no new snapshot meets limits that the file does not state.
+    rank: (_, value) => -SCHEDULE_COUNT_MAX - (value === true ? 2 : 1),
+    change: (_, value, view) => ({
+      action: `set ${part.replace('_', '-')} ${amountText(String(value))}`,
+      requests: changeSchedule({}, { [part]: value }, view),
+      grants: value !== 'none' && value !== true,
+    }),
+    keeps: (_, { pool }) =>
+      part !== 'rewrite_guard' && pool.scheduledSnapshots > 1 && 'Another limit could delete snapshots.',
+  });
+}
+
+export const snapshotFields = {
+  ...Object.fromEntries(PERIODS.map((period) => [period, countField(period)])),
+  max_history: budgetField('max_history'),
+  min_free: budgetField('min_free'),
+  rewrite_guard: budgetField('rewrite_guard'),
+};

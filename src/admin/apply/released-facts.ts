@@ -1,0 +1,94 @@
+/**
+ * Takes over the record of release 0.5, so that what was revoked under it stays revoked. That record has only digests
+ * (released-record.ts), so an entry is looked up when a file names it, and then leaves the old record.
+ */
+import { sha256Of } from '../../base/crypto/sha256.js';
+import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
+import type { ManagedRecord } from '../../pool/managed-entries.js';
+import type { Pool } from '../../pool/pool.js';
+import { FACT_HALF_CHARACTERS } from '../limits.js';
+import { LIST_ITEMS, type KeyValue } from './account-fields.js';
+import type { Agenda, AgendaItem } from './agenda.js';
+import { describeSubject, entryId, parseDocument, sibling } from './entries.js';
+import { fieldFor, isCredential, recordedForm, storedForm } from './fields.js';
+import { readFacts, topicOf } from './released-record.js';
+import { ruleMeaning } from './rule-fields.js';
+
+/** The recorded form of a value that was applied, and that neither the file nor the pool has. */
+const UNKNOWN_VALUE = '#';
+
+const digest = (...parts: unknown[]): string =>
+  sha256Of(JSON.stringify(parts)).toString('base64url').slice(0, FACT_HALF_CHARACTERS);
+
+function releasedAspect({ kind, field, item }: AgendaItem): string {
+  if (field in LIST_ITEMS) return `${LIST_ITEMS[field]} items`;
+  if (field.startsWith('rule')) return `rule ${item}`;
+  if (field === 'compliance') return 'retention';
+  return (kind === 'user' || kind === 'group') && item !== undefined ? `${field} "${item}"` : field;
+}
+
+function releasedRule(rule: unknown, isDisabled: boolean): unknown {
+  const meaning = ruleMeaning(rule as Rule | null);
+  return meaning && parseDocument(JSON.stringify({ ...meaning, Status: isDisabled ? 'Disabled' : 'Enabled' }));
+}
+
+/** Returns the values under which the release may have recorded this one. */
+function releasedValues(entry: AgendaItem, value: unknown, agenda: Agenda): unknown[] {
+  const { kind, field, item } = entry;
+  if (kind === 'key' && isCredential(entry)) return [(value as KeyValue)?.secret];
+  if (field === 'retention') return [null, true, false].map((isCompliance) => [value, isCompliance]);
+  if (field === 'compliance') return [[agenda.wanted(sibling(entry, 'retention')), value]];
+  if (field === 'rule') return [releasedRule(value, true), releasedRule(value, false)];
+  if (field === 'rule disabled') {
+    return [releasedRule(agenda.wanted(sibling(entry, 'rule', item)) ?? null, value === true)];
+  }
+  return [typeof value === 'string' ? (fieldFor(entry).meaning?.(value) ?? value) : value];
+}
+
+function releasedFacts(entry: AgendaItem, value: unknown, agenda: Agenda): string[] {
+  const subject = describeSubject(entry);
+  const aspect = releasedAspect(entry);
+  return releasedValues(entry, value, agenda).map((each) => {
+    const topic = isCredential(entry) ? digest(subject, aspect, each) : digest(subject, aspect);
+    return topic + digest(subject, each);
+  });
+}
+
+/** Adds to the record in memory what the old one knows of the entries. Resolves with the topics that it has used. */
+export async function adoptReleasedFacts(
+  pool: Pool,
+  items: readonly AgendaItem[],
+  agenda: Agenda,
+  record: ManagedRecord,
+): Promise<Set<string>> {
+  const stored = await readFacts(pool);
+  const facts = new Set(stored);
+  const topics = new Set([...facts].map(topicOf));
+  const adopted = new Set<string>();
+  if (stored?.length === 0) return adopted;
+
+  for (const item of items.filter(({ origin }) => origin !== 'record')) {
+    const id = entryId(item);
+    const own = record.get(id);
+    const wanted = recordedForm(item, item.value);
+    // If the old record cannot be read, a start must take each entry for applied.
+    if (stored === undefined && agenda.mode.atStart && own === undefined) {
+      record.set(id, { applied: wanted, started: null });
+    }
+
+    const wantedFacts = releasedFacts(item, item.value, agenda);
+    const topic = topicOf(wantedFacts[0] ?? '');
+    if (!topics.has(topic)) continue;
+    adopted.add(topic);
+    if (own !== undefined) {
+      if (isCredential(item) && own.applied !== wanted) record.set(id, { ...own, past: [...(own.past ?? []), wanted] });
+    } else if (wantedFacts.some((fact) => facts.has(fact))) {
+      record.set(id, { applied: wanted, started: wanted });
+    } else {
+      const present = agenda.pool.values.get(item) ?? fieldFor(item).initial(item, agenda.pool);
+      const isApplied = releasedFacts(item, present, agenda).some((fact) => facts.has(fact));
+      record.set(id, { applied: isApplied ? storedForm(item, agenda.pool) : UNKNOWN_VALUE });
+    }
+  }
+  return adopted;
+}

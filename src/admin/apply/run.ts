@@ -1,0 +1,199 @@
+/** Applies the contents of a file to a pool: it reads the state, and takes the steps that the planner decides. */
+import { asOperatingError } from '../../base/errors.js';
+import type { ManagedRecord } from '../../pool/managed-entries.js';
+import type { Host, Origin } from '../api/host.js';
+import { UNAPPLIED_NAMES_MAX } from '../limits.js';
+import { Agenda, recordedEntries, type AgendaItem } from './agenda.js';
+import { entryId, EXISTS, type ApplyMode, type ApplyProgress, type FileContents, type Finding } from './entries.js';
+import { poolExecutor, rehearsingExecutor, settlePending, type StepExecutor } from './executors.js';
+import { isPresent, recordedForm } from './fields.js';
+import { findIdleEntries } from './idle-entries.js';
+import { Ledger } from './ledger.js';
+import { Planner, type PlannedStep } from './planner.js';
+import { readPoolState } from './pool-state.js';
+import { adoptReleasedFacts } from './released-facts.js';
+import { dropTopics } from './released-record.js';
+import { senderFor, type ApplySender } from './requests.js';
+
+export interface ApplyObserver {
+  readonly progress: ApplyProgress;
+  report(finding: Finding): void;
+  /** @throws OperatingError once the caller has gone, or the daemon stops */
+  checkWanted(): void;
+}
+
+const LOST_RECORD = 'a part of the record of what files have applied cannot be read.';
+
+function notice(outcome: 'warning' | 'failed', action: string, reason: string, code?: string): Finding {
+  return { outcome, subject: 'pool', action, reason, code };
+}
+
+/** One pass over the entries, with one copy of the record. */
+class ApplyPass {
+  readonly #send: ApplySender;
+
+  constructor(
+    private readonly host: Host,
+    private readonly origin: Origin,
+    private readonly file: FileContents,
+    private readonly mode: ApplyMode,
+    private readonly observer: ApplyObserver,
+  ) {
+    this.#send = senderFor(host, origin);
+  }
+
+  async #readAgenda(record: ManagedRecord): Promise<Agenda> {
+    const { host, file, mode } = this;
+    await settlePending(host, this.#send, record);
+    const managed = recordedEntries(record, mode).flatMap(([entry, each]) => (each.file === file.name ? entry : []));
+    const buckets = (entries: typeof managed): string[] =>
+      entries.flatMap(({ kind, name }) => (kind === 'bucket' ? name : []));
+    const listed = new Set(buckets([...file.entries]));
+    const pool = await readPoolState(host, this.#send, {
+      subjects: [...file.entries, ...file.mistakes, ...managed],
+      prunableBuckets: new Set(buckets(managed).filter((name) => !listed.has(name))),
+      partition: mode.partition,
+    });
+    return new Agenda(file, record, pool, mode);
+  }
+
+  /** Without the record, a start cannot tell a new entry from a revoked one, so it takes all for applied. */
+  #assumeApplied(items: readonly AgendaItem[], record: ManagedRecord): void {
+    if (!record.hasLosses) return;
+    this.observer.report(notice('warning', '', LOST_RECORD));
+    if (!this.mode.atStart) return;
+    for (const item of items.filter((each) => each.origin === 'file' && record.isLost(entryId(each)))) {
+      record.set(entryId(item), { applied: recordedForm(item, item.value), started: null });
+    }
+  }
+
+  async run(record: ManagedRecord): Promise<Planner> {
+    const { host, file, mode, observer } = this;
+    const agenda = await this.#readAgenda(record);
+    const items = agenda.sorted();
+    this.#assumeApplied(items, record);
+    const adoptedTopics = await adoptReleasedFacts(host.pool, items, agenda, record);
+
+    const ledger = new Ledger(record, agenda, file.name);
+    const planner = new Planner(agenda, ledger, file.mistakes, (finding) => observer.report(finding));
+    const execute = mode.dryRun
+      ? await rehearsingExecutor(host, this.origin)
+      : poolExecutor(host, this.#send, record, mode);
+    if (mode.atStart) ledger.noteDropped();
+    Object.assign(observer.progress, { total: items.length, examined: 0 });
+    try {
+      for (const item of items) {
+        observer.checkWanted();
+        let step = planner.decide(item);
+        while (step !== undefined) {
+          const isDone = await takeStep(step, { planner, ledger, record, agenda, execute });
+          step = isDone && step.change.reaches !== undefined ? planner.decide(item) : undefined;
+        }
+        observer.progress.examined++;
+        await host.clock.yield();
+      }
+    } finally {
+      if (!mode.dryRun) await this.#save(record, adoptedTopics);
+    }
+
+    observer.progress.unchanged = planner.unchanged;
+    for (const finding of findIdleEntries(items, agenda)) observer.report(finding);
+    return planner;
+  }
+
+  async #save(record: ManagedRecord, adoptedTopics: ReadonlySet<string>): Promise<void> {
+    const { pool } = this.host;
+    try {
+      await record.save();
+      if (adoptedTopics.size > 0) await dropTopics(pool, adoptedTopics);
+      if (pool.index.writable) await pool.index.durable();
+    } catch (thrown) {
+      const { code, message } = asOperatingError(thrown);
+      // A pool that takes no changes must still serve reads.
+      if (this.mode.atStart) {
+        this.observer.report(notice('warning', '', `what was applied is not recorded: ${message}.`));
+      } else {
+        this.observer.report(notice('failed', 'record what was applied', `${message}.`, code));
+      }
+    }
+  }
+}
+
+interface StepContext {
+  readonly planner: Planner;
+  readonly ledger: Ledger;
+  readonly record: ManagedRecord;
+  readonly agenda: Agenda;
+  readonly execute: StepExecutor;
+}
+
+/** Resolves with false if the step has failed. */
+async function takeStep(
+  step: PlannedStep,
+  { planner, ledger, record, agenda, execute }: StepContext,
+): Promise<boolean> {
+  const { item, change } = step;
+  if (item.field === EXISTS && !isPresent(item, agenda.pool)) ledger.forgetFields(item);
+  const intents = planner.results(step).map(([entry, result]) => {
+    const value = recordedForm(entry, result);
+    return [entryId(entry), { value, entry: ledger.afterChange(entry, value) }] as const;
+  });
+
+  let warnings: string[];
+  try {
+    warnings = await execute(item, change, new Map(intents));
+  } catch (thrown) {
+    planner.fail(step, asOperatingError(thrown));
+    return false;
+  }
+  for (const [id, { entry }] of intents) record.set(id, entry);
+  planner.succeed(step, warnings);
+  return true;
+}
+
+function describeProblem(unapplied: ReadonlySet<string>): string {
+  const names = [...unapplied].slice(0, UNAPPLIED_NAMES_MAX).join(', ');
+  const more = unapplied.size > UNAPPLIED_NAMES_MAX ? ` and ${unapplied.size - UNAPPLIED_NAMES_MAX} more` : '';
+  return `The server has not applied all that its file says about ${names}${more}. "ostraka apply --dry-run" says why`;
+}
+
+/** A server that has nothing to serve yet starts only with its whole file, and changes nothing otherwise. */
+async function refusesFirstStart(
+  host: Host,
+  origin: Origin,
+  file: FileContents,
+  mode: ApplyMode,
+  observer: ApplyObserver,
+) {
+  const findings: Finding[] = [];
+  const collector = { ...observer, report: (finding: Finding) => void findings.push(finding) };
+  const rehearsal = new ApplyPass(host, origin, file, { ...mode, dryRun: true }, collector);
+  await rehearsal.run(await host.pool.managed.read());
+  const failures = findings.filter(({ outcome }) => outcome === 'failed');
+  for (const failure of failures) observer.report(failure);
+  return failures.length + file.mistakes.length > 0;
+}
+
+/** @throws OperatingError if the pool's state cannot be read, or if the run is cancelled */
+export async function applyFile(
+  host: Host,
+  origin: Origin,
+  file: FileContents,
+  mode: ApplyMode,
+  observer: ApplyObserver,
+): Promise<void> {
+  const { managed, namespace } = host.pool;
+  const isFirstStart = mode.atStart && namespace.metadataStore.counters.inodes <= 1;
+  if (isFirstStart && (await refusesFirstStart(host, origin, file, mode, observer))) {
+    observer.progress.stops_server = true;
+    return;
+  }
+
+  const pass = new ApplyPass(host, origin, file, mode, observer);
+  const planner = mode.dryRun ? await pass.run(await managed.read()) : await managed.edit((record) => pass.run(record));
+  const isComplete = planner.unapplied.size === 0;
+  observer.progress.stops_server = planner.lacksRestriction || (isFirstStart && !isComplete);
+  if (mode.dryRun) return;
+  if (mode.atStart && !isComplete) managed.problem = { file: file.name, message: describeProblem(planner.unapplied) };
+  else if (isComplete && (mode.atStart || managed.problem?.file === file.name)) managed.problem = undefined;
+}

@@ -1,0 +1,138 @@
+/** Divides the sections of a file into the entries that the daemon compares with the pool. */
+import {
+  EXISTS,
+  type FileContents,
+  type FileEntry,
+  type Subject,
+  type SubjectKind,
+  type SubjectMistake,
+} from '../../../admin/apply/entries.js';
+import { settingKey, settingKeys } from '../../../pool/config/settings.js';
+import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
+import type { Config, Sections, WantedBucket, WantedUser } from './config-file.js';
+import type { Located, PlacedMistake } from './yaml-file.js';
+
+const KIND_OF_SECTION = new Map<string | undefined, SubjectKind>([
+  ['policies', 'policy'],
+  ['groups', 'group'],
+  ['users', 'user'],
+  ['buckets', 'bucket'],
+  ['settings', 'setting'],
+]);
+
+/** These fields take no access away. Any other may, also one whose name is misspelt. */
+const HARMLESS_FIELDS = new Set([
+  'uid',
+  'gid',
+  'quota',
+  'secret-file',
+  'secret-env',
+  'versioning',
+  'object-lock',
+  'retention',
+  'compliance',
+  'lifecycle',
+]);
+
+class EntryList {
+  readonly entries: FileEntry[] = [];
+
+  add({ kind, name }: Subject, field: string, given: Located<unknown> | undefined, item?: string): void {
+    if (given !== undefined) this.entries.push({ kind, name, field, item, line: given.line, value: given.value });
+  }
+
+  addSubject(subject: Subject, line: number): void {
+    this.add(subject, EXISTS, { line, value: true });
+  }
+
+  addList(subject: Subject, list: 'policies' | 'groups', given: WantedUser['policies']): void {
+    if (given === undefined) return;
+    const field = list === 'policies' ? 'policy' : 'group';
+    for (const [item, line] of given.value) this.add(subject, field, { line, value: true }, item);
+    this.add(subject, list, { line: given.line, value: [...given.value.keys()].sort() });
+  }
+
+  addQuota(subject: Subject, quota: WantedUser['quota']): void {
+    this.add(subject, 'quota bytes', quota?.value.bytes);
+    this.add(subject, 'quota inodes', quota?.value.inodes);
+  }
+
+  addUser(name: string, { line, value: user }: Located<WantedUser>): void {
+    const subject = { kind: 'user', name } as const;
+    this.addSubject(subject, line);
+    this.addList(subject, 'groups', user.groups);
+    this.addList(subject, 'policies', user.policies);
+    for (const field of ['uid', 'gid', 'disabled'] as const) this.add(subject, field, user[field]);
+    this.addQuota(subject, user.quota);
+    for (const [id, { line: keyLine, value }] of user.keys?.value ?? []) {
+      const key = { kind: 'key', name: id } as const;
+      this.add(key, EXISTS, { line: keyLine, value: { user: name, secret: value.secret } });
+      this.add(key, 'disabled', value.disabled);
+    }
+  }
+
+  addBucket(name: string, { line, value: bucket }: Located<WantedBucket>): void {
+    const subject = { kind: 'bucket', name } as const;
+    const fields = [
+      'owner',
+      'versioning',
+      'object-lock',
+      'bypass',
+      'retention',
+      'compliance',
+      'private',
+      'policy',
+    ] as const;
+    this.addSubject(subject, line);
+    for (const field of fields) this.add(subject, field, bucket[field]);
+    this.addQuota(subject, bucket.quota);
+    for (const [id, { line: ruleLine, value }] of bucket.lifecycle?.value ?? []) {
+      if (value === undefined) continue;
+      this.add(subject, 'rule', { line: ruleLine, value: value.rule }, id);
+      this.add(subject, 'rule disabled', value.disabled, id);
+    }
+  }
+
+  addSchedule(schedule: Sections['snapshots'], partition: string | undefined): void {
+    const subject = { kind: 'snapshots', name: '' } as const;
+    for (const field of [...PERIODS, 'max-history', 'min-free', 'rewrite-guard'] as const) {
+      this.add(subject, field.replace('-', '_'), schedule?.value[field], partition);
+    }
+  }
+}
+
+function subjectMistake({ line, path }: PlacedMistake): SubjectMistake {
+  const [section, name = '', ...below] = path;
+  const kind = KIND_OF_SECTION.get(section);
+  if (kind === undefined) return { kind: 'snapshots', name: '', line, restricts: false, isIsolated: false };
+  if (kind === 'setting') {
+    const key = settingKeys.find(({ alias }) => alias === name)?.key ?? name;
+    return { kind, name: key, line, restricts: false, isIsolated: false };
+  }
+
+  const [field = '', keyId, keyField = ''] = below;
+  if (field === 'keys' && keyId !== undefined) {
+    return { kind: 'key', name: keyId, line, restricts: !HARMLESS_FIELDS.has(keyField), isIsolated: false };
+  }
+  return { kind, name, line, restricts: !HARMLESS_FIELDS.has(field), isIsolated: field === 'lifecycle' };
+}
+
+/** @param partition the item of the entries for the settings and the schedule */
+export function fileContents({ sections, mistakes }: Config, partition: string | undefined): FileContents {
+  const list = new EntryList();
+  for (const [name, policy] of sections.policies?.value ?? []) {
+    list.addSubject({ kind: 'policy', name }, policy.line);
+    list.add({ kind: 'policy', name }, 'document', policy);
+  }
+  for (const [name, { line, value: group }] of sections.groups?.value ?? []) {
+    list.addSubject({ kind: 'group', name }, line);
+    list.addList({ kind: 'group', name }, 'policies', group.policies);
+  }
+  for (const [name, user] of sections.users?.value ?? []) list.addUser(name, user);
+  for (const [name, bucket] of sections.buckets?.value ?? []) list.addBucket(name, bucket);
+  for (const [name, setting] of sections.settings?.value ?? []) {
+    list.add({ kind: 'setting', name: settingKey(name).key }, 'value', setting, partition);
+  }
+  list.addSchedule(sections.snapshots, partition);
+  return { name: sections.name?.value ?? '', entries: list.entries, mistakes: mistakes.map(subjectMistake) };
+}

@@ -1,0 +1,38 @@
+/** Tests that a daemon completes the record of an interrupted change before it answers any request. */
+import t from 'tap';
+import type { Host } from '../../../src/admin/api/host.js';
+import { OperationTable } from '../../../src/admin/api/table.js';
+import { operations } from '../../../src/admin/operations.js';
+import { must } from '../../../src/base/assert.js';
+import { ApiRig } from '../http/rig.js';
+
+let seen: Host | undefined;
+const spying = operations.all.map((operation) => {
+  if (operation.name !== 'sync' || operation.on !== 'pool') return operation;
+  const run = (host: Host): object => {
+    seen = host;
+    return {};
+  };
+  return { ...operation, run };
+});
+const rig = await ApiRig.create(t, { table: new OperationTable(spying) });
+
+async function managed(): Promise<Host['pool']['managed']> {
+  await rig.socket.request({ verb: 'sync' });
+  return must(seen, 'the operation has run').pool.managed;
+}
+
+const pending = { value: 'true', entry: { file: '', applied: 'true' } };
+await rig.socket.request({ verb: 'user-create', name: 'made' });
+const before = await managed();
+await before.edit(async (record) => {
+  record.set('user/made/exists', { pending });
+  record.set('user/unmade/exists', { pending });
+  await record.save();
+});
+await rig.stop();
+await rig.start();
+
+const after = await managed();
+const record = await after.read();
+t.same(record.entries(), [['user/made/exists', pending.entry]]);

@@ -1,0 +1,186 @@
+/** Tests the rules for left-overs, drift, refusals and the record, one by one, on a simulated pool. */
+import t from 'tap';
+import type { ApplyMode, Finding } from '../../../src/admin/apply/entries.js';
+import { must } from '../../../src/base/assert.js';
+import { refuse } from '../../../src/base/errors.js';
+import { DAY_SECONDS } from '../../../src/base/limits.js';
+import { encodeSetting, managedEntriesKey } from '../../../src/metadata/index/schema/pool-rows.js';
+import { MANAGED_ROWS } from '../../../src/pool/limits.js';
+import { writeFile } from '../../engine/namespace/fixture.js';
+import { contentsOf } from './file-text.js';
+import { describePool } from './pool-picture.js';
+import { SimulatedServer } from './simulated-server.js';
+
+const START = { atStart: true };
+const PRUNE = { prune: true };
+const PUBLIC =
+  "{ Statement: { Effect: Allow, Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::data/*' } }";
+const DENY = "{ Statement: { Effect: Deny, Action: 's3:*', Resource: '*' } }";
+const SHOP = 'users: { shop: { policies: [read-write], keys: { shop-key: { secret-env: S0 } } } }';
+
+const line = ({ outcome, subject, action }: Finding): string => `${outcome} ${subject}: ${action}`;
+
+async function scene() {
+  const server = await SimulatedServer.create();
+  const run = async (text: string, mode?: Partial<ApplyMode>) => server.apply(await contentsOf(text), mode);
+  const apply = async (text: string, mode?: Partial<ApplyMode>) => (await run(text, mode)).findings.map(line);
+  return { server, run, apply };
+}
+
+await t.test('left-overs are named with what they still do, and stay until they are pruned', async (t) => {
+  const { server, run, apply } = await scene();
+  await apply(`${SHOP}\nbuckets: { data: { policy: ${PUBLIC}, lifecycle: { week: { prefix: logs/, expire: 7d } } } }`);
+  const before = await describePool(server);
+  const { findings } = await run('buckets: { data: {} }');
+  t.same(
+    findings.map(({ outcome, reason }) => `${outcome}: ${reason}`),
+    [
+      'left-over: The policy still gives anyone access.',
+      'left-over: The rule still deletes objects after 7 days, with the prefix "logs/".',
+      'left-over: It still signs in as the user "shop", who has the policy "read-write".',
+      'left-over: It still has the policy "read-write", and these keys work: "shop-key".',
+      'left-over: It still has the access of the policy "read-write".',
+    ],
+  );
+  t.same(await describePool(server), before);
+  t.match(await apply('buckets: { data: {} }', PRUNE), { length: 4, 3: 'changed user "shop": delete' });
+  t.same(await apply('buckets: { data: {} }'), []);
+  t.match(await apply(SHOP), ['changed user "shop": create', 'warning user "shop"', 'changed key "shop-key"']);
+});
+
+await t.test('pruning deletes no data, and leaves the protections of a bucket that stays', async (t) => {
+  const { server, apply } = await scene();
+  const bucket = `{ owner: shop, versioning: true, policy: ${PUBLIC}, lifecycle: { all: { expire: 1d } } }`;
+  await apply(`${SHOP}\nbuckets: { data: ${bucket}, empty: {} }\nsnapshots: { hourly: 5, monthly: 1 }`);
+  const { pool, store, scheduler } = server.host;
+  const { directory } = must(store.buckets.get('data'), 'the bucket');
+  for (const name of ['a', 'b', 'c']) {
+    await server.within(writeFile(pool.namespace, directory, name, Buffer.from(name)));
+    server.world.time.shiftSeconds += DAY_SECONDS / 12;
+    await server.within(pool.namespace.metadataStore.clockWatch.trust());
+    scheduler.task.run();
+    await server.within(scheduler.task.settled());
+  }
+
+  const snapshots = pool.namespace.snapshots.all().length;
+  t.same((await apply('snapshots: { monthly: 1 }', PRUNE)).sort(), [
+    'changed bucket "data": remove the lifecycle rule "all"',
+    'changed bucket "data": remove the owner',
+    'changed bucket "data": remove the policy',
+    'changed bucket "empty": delete',
+    'changed key "shop-key": delete',
+    'changed user "shop": delete',
+    'kept bucket "data": delete',
+    'kept snapshots: keep 0 hourly',
+  ]);
+  t.match(await server.request({ verb: 'bucket-show', name: 'data' }), { versioning: 'enabled', public: 'no' });
+  await apply('snapshots: { hourly: 5, monthly: 1 }');
+  t.same(await apply('snapshots: {}', PRUNE), ['changed snapshots: take none']);
+  t.ok(snapshots > 2 && pool.namespace.snapshots.all().length === snapshots);
+});
+
+await t.test('a file prunes only its own entries, and a start only those that it has had', async (t) => {
+  const { apply } = await scene();
+  await apply('name: team\nusers: { ann: { keys: { ann-key: { secret-env: S1 } } } }');
+  await apply('users: { ann: {}, bob: {} }', START);
+  await apply('users: { ann: {}, bob: {}, eve: {} }');
+  t.same(await apply('users: { ann: {}, bob: {} }', { ...START, ...PRUNE }), [
+    'left-over user "eve": delete',
+    'left-over user "eve": detach the policy "own-buckets"',
+  ]);
+  t.same((await apply('users: { eve: {} }', { ...START, ...PRUNE })).sort(), [
+    'changed user "bob": delete',
+    'kept user "ann": delete with 1 other key',
+  ]);
+});
+
+await t.test('a start with an unchanged file closes what another file has opened, and opens nothing', async (t) => {
+  const { server, apply } = await scene();
+  const text = `${SHOP}\nbuckets: { data: { policy: none } }`;
+  await apply(text, START);
+  await apply(`buckets: { data: { policy: ${PUBLIC} } }`, PRUNE);
+  t.same(await apply(text, START), [
+    'skipped user "shop": create with policy "read-write"',
+    'changed bucket "data": remove the policy',
+    'skipped key "shop-key": create for the user "shop"',
+  ]);
+  t.match(server.host.pool.managed.problem, { message: 'user "shop", key "shop-key"' });
+});
+
+await t.test('a kill at any request leaves a record with which a rollback and a revocation hold', async (t) => {
+  const closed = 'buckets: { data: { private: true, policy: none } }';
+  const open = `${SHOP}\nbuckets: { data: { private: false, policy: ${PUBLIC} } }`;
+  for (let request = 1; request <= 4; request++) {
+    for (const delayMs of [0, 200]) {
+      const { server, apply } = await scene();
+      await apply(closed, START);
+      await server.apply(await contentsOf(open), START, { request, delayMs, cutsPower: delayMs === 0 });
+      const hasKey = server.host.store.accounts.accessKey('shop-key') !== undefined;
+      if (hasKey) await server.request({ verb: 'key-delete', id: 'shop-key' });
+      await apply(closed, START);
+      t.match(await server.request({ verb: 'bucket-show', name: 'data' }), { public: 'no', policy: null });
+      await apply(open, START);
+      t.equal(server.host.store.accounts.accessKey('shop-key') === undefined, hasKey, `request ${request}`);
+    }
+  }
+});
+
+await t.test('a failure costs only its entry, and holds up what would be unsafe without it', async (t) => {
+  const { server, run } = await scene();
+  await run(`${SHOP}\nbuckets: { data: {} }`);
+  server.onRequest = ({ verb }) => void (verb === 'policy-attach' && refuse('EIO', 'injected'));
+  const text = `policies: { barred: ${DENY} }
+users: { shop: { policies: [barred], uid: 7, keys: { new-key: { secret-env: S1 }, shop-key: { disabled: true } } } }
+buckets: { data: { lifecycle: { cold: { transition: '9d:NOWHERE' }, old: { expire: 9d } } } }`;
+  const { findings, stopsServer } = await run(text, START);
+  t.same(findings.map(line), [
+    'changed policy "barred": create',
+    'failed user "shop": attach the policy "barred"',
+    'changed user "shop": detach the policy "read-write"',
+    'failed user "shop": set the uid to 7',
+    'failed bucket "data": set the lifecycle rule "cold"',
+    'changed bucket "data": set the lifecycle rule "old"',
+    'failed key "new-key": create for the user "shop"',
+    'changed key "shop-key": disable',
+  ]);
+  t.ok(stopsServer);
+
+  server.onRequest = () => undefined;
+  t.match(await run(text, START), { stopsServer: false, findings: { length: 4 } }, 'the next start completes it');
+});
+
+await t.test('nothing is pruned from a subject that has a mistake', async (t) => {
+  const { apply } = await scene();
+  await apply(SHOP);
+  t.same(await apply(SHOP.replace('keys', 'kyes').replace('policies', 'polices'), PRUNE), []);
+  t.same(await apply(SHOP.replace('S0', 'UNSET'), PRUNE), []);
+});
+
+await t.test("a mirror learns the sender's revocations, and prunes none of its accounts", async (t) => {
+  const sender = await scene();
+  await sender.apply(SHOP, START);
+  await sender.server.request({ verb: 'key-delete', id: 'shop-key' });
+  const { server, apply } = await scene();
+  await server.importAccounts(sender.server, false);
+  t.same(await apply('users: {}', { ...START, ...PRUNE }), []);
+  t.same(await apply(SHOP, START), ['skipped key "shop-key": create for the user "shop"']);
+
+  const busy = await scene();
+  await busy.apply('users: { own: {} }');
+  await busy.server.importAccounts(sender.server, true);
+  t.same(await busy.apply('users: { own: {} }', PRUNE), [], 'nor does a pool with a file of its own after a restore');
+});
+
+await t.test('without its record, a start revokes but grants nothing', async (t) => {
+  const { server, apply } = await scene();
+  await apply(`${SHOP}\nbuckets: { data: {} }`, START);
+  await server.request({ verb: 'key-delete', id: 'shop-key' });
+  const damage = server.host.pool.index.transact((tx) => {
+    for (let row = 0; row < MANAGED_ROWS; row++) tx.put(managedEntriesKey(row), encodeSetting('damaged'));
+  });
+  await server.within(Promise.resolve(damage));
+  const text = `${SHOP}\nbuckets: { data: { private: true } }`;
+  const skipped = 'skipped key "shop-key": create for the user "shop"';
+  t.same(await apply(text, START), ['warning pool: ', 'changed bucket "data": switch Block Public Access on', skipped]);
+  t.match(await apply(text, START), ['warning pool: ', skipped]);
+});
