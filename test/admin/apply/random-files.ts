@@ -54,7 +54,9 @@ const policyList = (dice: Dice): string[] | undefined =>
   dice.pick([undefined, [], dice.few([...POLICIES, 'read-only', 'read-write'])]);
 
 function editUser(dice: Dice, file: DrawnFile): void {
-  const user = (file.users[dice.pick(USERS)] ??= {});
+  const name = dice.pick(USERS);
+  const user = file.users[name] ?? {};
+  file.users[name] = user;
   const id = dice.pick(KEYS);
   const dropKey = (): void => Object.values(file.users).forEach(({ keys = {} }) => Reflect.deleteProperty(keys, id));
   const putKey = (): void => {
@@ -79,7 +81,8 @@ function editUser(dice: Dice, file: DrawnFile): void {
 
 function editBucket(dice: Dice, file: DrawnFile): void {
   const name = dice.pick(BUCKETS);
-  const bucket = (file.buckets[name] ??= {});
+  const bucket = file.buckets[name] ?? {};
+  file.buckets[name] = bucket;
   const setAccess = (): void => {
     const isPublic = dice.oneIn(3);
     bucket.policy = isPublic

@@ -71,11 +71,10 @@ function describeFinding({ outcome, subject, action, reason = '' }: Finding, { p
       return `${subject}: ${dryRun ? 'would' : 'did'} not ${action}. ${reason}`;
     case 'failed':
       return `${subject}: could not ${action}. ${reason}`;
-    case 'left-over':
-      return `${subject}: left over. ${reason} ${prune ? '"ostraka apply"' : 'Pruning'} would ${action}.`.replace(
-        '  ',
-        ' ',
-      );
+    case 'left-over': {
+      const sentences = [`${subject}: left over.`, reason, `${prune ? '"ostraka apply"' : 'Pruning'} would ${action}.`];
+      return sentences.filter((sentence) => sentence !== '').join(' ');
+    }
     case 'kept':
       return `${subject}: pruning does not ${action}. ${reason} The file no longer manages this.`;
     default:
