@@ -1,6 +1,6 @@
 /** Bundles the program's entry points from their sources into dist/bundle. native/bundle.sh runs it. */
 import { createHash } from 'node:crypto';
-import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { basename, dirname, join } from 'node:path';
 import { build, type BuildOptions, type BuildResult, type Plugin } from 'esbuild';
@@ -20,6 +20,9 @@ const LIBRARIES: Readonly<Record<string, readonly string[]>> = {
   openid: ['jose', 'openid-client'],
   prometheus: ['prom-client'],
 };
+
+/** The decompressors of compress-utils. Its code looks for NAME.wasm beside itself, which is beside the bundle. */
+const WASM_MODULES = ['bz2', 'lz4', 'zstd'];
 
 /** src/web/build.sh bundles these. */
 const CONSOLE_PACKAGES = ['preact', 'uplot'];
@@ -116,6 +119,10 @@ for (const { path, contents } of files) {
 // This comes first, so that a new worker never takes itself for the build of a running daemon.
 await replace(join(BUNDLE_FOLDER, 'build-id'), digest.digest('hex'));
 for (const { path, contents } of files) await replace(path, contents);
+for (const name of WASM_MODULES) {
+  const source = new URL(`${name}.wasm`, import.meta.resolve(`compress-utils/${name}/decompress`));
+  await replace(join(BUNDLE_FOLDER, `${name}.wasm`), await readFile(source));
+}
 const notices = await Promise.all(packagesIn(bundles).map(npmNotice));
 await replace(BUNDLE_NOTICES, notices.join(''));
 

@@ -36,9 +36,13 @@ export async function noticeAt(subject: string, candidates: readonly string[]): 
 
 export async function npmNotice(folder: string): Promise<string> {
   const { name, version, license = 'not stated' } = await readManifest(folder);
-  const file = (await readdir(folder)).find((each) => /^licen[cs]e/i.test(each));
+  const files = await readdir(folder);
+  const file = files.find((each) => /^licen[cs]e/i.test(each));
   const text = file === undefined ? `Licence: ${license}` : await readFile(join(folder, file), 'utf8');
-  return notice(`${name} ${version}`, text);
+  // A package that has compiled the code of others into itself lists their terms in a second file.
+  const thirdPartyFile = files.find((each) => /^third.party.notices/i.test(each));
+  const thirdPartyText = thirdPartyFile === undefined ? '' : await readFile(join(folder, thirdPartyFile), 'utf8');
+  return notice(`${name} ${version}`, `${text}\n${thirdPartyText}`);
 }
 
 /** The npm package of SQLite3 Multiple Ciphers states its copyrights and licences only in comments. */

@@ -15,7 +15,7 @@ function tellsOfState({ status, s3Code }: S3Error): boolean {
 }
 
 export function s3Handler(options: S3ServerOptions, hashing: Hasher): Handler {
-  const { store, region, clock, random, encrypted = false, others } = options;
+  const { store, region, clock, random, encrypted = false, others, audit } = options;
   const context = {
     store,
     region,
@@ -24,6 +24,7 @@ export function s3Handler(options: S3ServerOptions, hashing: Hasher): Handler {
     random,
     encrypted,
     others,
+    audit,
     authoriser: new Authoriser(store.accounts, options),
   };
   const sts = {

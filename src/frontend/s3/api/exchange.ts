@@ -4,6 +4,7 @@
  */
 import type { Client, Identity, RequestNotes, Signature } from './caller.js';
 import type { DirectOffer } from './direct.js';
+import type { Replaced } from './store.js';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
@@ -82,6 +83,10 @@ export interface S3Request {
   readonly body: Body;
   /** It is set if the node that has received the request can transfer its content. */
   readonly direct?: DirectOffer | undefined;
+  /** Returns true once the client's connection has closed. */
+  readonly hasClientLeft?: () => boolean;
+  /** Set for the PUT of an entry of a snowball upload. See `Terms.replaces`. */
+  readonly replaces?: Replaced | null;
 }
 
 export interface S3Response {

@@ -4,9 +4,16 @@
  * need a promise.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
+import type { Time } from '../../../base/async/clock.js';
 import type { AccountView, Accounts } from '../../../engine/namespace/api/accounts.js';
 import type * as store from '../../../engine/namespace/api/object-store.js';
 import type { BucketRules, Outbox, TargetRow } from '../../../engine/namespace/api/outbox.js';
+
+/** Identifies the object that a write expects to replace. The time tells two writes of the same content apart. */
+export interface Replaced {
+  readonly etag: string;
+  readonly modified?: Time;
+}
 
 /** What must hold for the object that a request replaces or deletes. An ETag of `*` matches any object. */
 export interface Terms {
@@ -16,6 +23,8 @@ export interface Terms {
   readonly unmodifiedSinceSeconds?: number | undefined;
   readonly size?: number | undefined;
   readonly modifiedSeconds?: number | undefined;
+  /** The key must still hold this object, or none if it is null. */
+  readonly replaces?: Replaced | null | undefined;
 }
 
 export type Condition = store.Precondition & { readonly terms: Terms };

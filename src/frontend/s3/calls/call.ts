@@ -3,6 +3,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import type { Bucket, MetadataCheck } from '../../../engine/namespace/api/object-store.js';
 import type { Authoriser } from '../access/authoriser.js';
 import type { Stored } from '../access/request.js';
+import type { RequestAudit } from '../api/audit.js';
 import type { Hashing, S3Request } from '../api/exchange.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import type { ServedStore } from '../api/store.js';
@@ -21,6 +22,8 @@ export interface Context {
   readonly authoriser: Authoriser;
   /** It is set if the pool is one of several partitions of a cluster. */
   readonly others?: OtherPartitions | undefined;
+  /** Records the requests that a snowball upload makes of its entries. The HTTP layer records all others. */
+  readonly audit?: RequestAudit | undefined;
 }
 
 export interface Call extends Context {

@@ -1,6 +1,6 @@
 /** Evaluates the terms of a conditional write or deletion. The owner of the pool does so inside the transaction. */
 import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
-import type { Condition, Terms, Conditional, WithTerms } from '../api/store.js';
+import type { Condition, Terms, Conditional, Replaced, WithTerms } from '../api/store.js';
 import { S3Error } from '../protocol/errors.js';
 import { shownSeconds } from './formats.js';
 
@@ -23,9 +23,16 @@ export function checkUnchanged(terms: Omit<Terms, 'key'>, { etag, modified }: Ob
   }
 }
 
+function isStill(expected: Replaced | null, current: ObjectSummary | undefined): boolean {
+  if (expected === null || current === undefined) return expected === null && current === undefined;
+  const { etag, modified = current.modified } = expected;
+  const { seconds, nanoseconds } = current.modified;
+  return etag === current.etag && modified.seconds === seconds && modified.nanoseconds === nanoseconds;
+}
+
 export function conditionOf(terms: Terms): Condition {
-  const { key, ifMatch, ifNoneMatch = [], size, modifiedSeconds } = terms;
-  const check = (current: ObjectSummary | undefined): void => {
+  const { key, ifMatch, ifNoneMatch = [], size, modifiedSeconds, replaces } = terms;
+  const checkHeaders = (current: ObjectSummary | undefined): void => {
     if (current === undefined && ifMatch !== undefined) throw noSuchKey(key);
     if (current === undefined) return;
     checkUnchanged(terms, current);
@@ -33,6 +40,12 @@ export function conditionOf(terms: Terms): Condition {
     if (size !== undefined && size !== current.size) throw preconditionFailed('x-amz-if-match-size');
     if (modifiedSeconds !== undefined && modifiedSeconds !== shownSeconds(current.modified)) {
       throw preconditionFailed('x-amz-if-match-last-modified-time');
+    }
+  };
+  const check = (current: ObjectSummary | undefined): void => {
+    checkHeaders(current);
+    if (replaces !== undefined && !isStill(replaces, current)) {
+      throw new S3Error('ConditionalRequestConflict', 'A later request has changed the key.');
     }
   };
   return Object.assign(check, { terms });

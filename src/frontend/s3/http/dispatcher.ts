@@ -294,6 +294,7 @@ export class Dispatcher {
       notes,
       body,
       direct,
+      hasClientLeft: () => incoming.hasClientLeft,
     });
   }
 

@@ -66,6 +66,10 @@ export class Incoming implements Source {
     return !this.#ended && !this.request.complete;
   }
 
+  get hasClientLeft(): boolean {
+    return this.connection.closed;
+  }
+
   /** True if the connection can serve another request after `discard`. */
   get reusable(): boolean {
     if (this.connection.ending) return false;

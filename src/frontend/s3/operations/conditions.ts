@@ -72,8 +72,9 @@ export async function permitConditions(call: Call, name: ObjectName, headers: He
 }
 
 /** Returns the condition under which a request may replace or delete `key`, if it has one. */
-export function writeCondition(headers: Headers, key: string): Condition | undefined {
-  return WRITE_CONDITIONS.some((name) => headers.has(name)) ? conditionOf({ key, ...termsOf(headers) }) : undefined;
+export function writeCondition(headers: Headers, key: string, replaces?: Terms['replaces']): Condition | undefined {
+  const isConditional = replaces !== undefined || WRITE_CONDITIONS.some((name) => headers.has(name));
+  return isConditional ? conditionOf({ key, ...termsOf(headers), replaces }) : undefined;
 }
 
 /** Works like `writeCondition`, and also compares the size and the time if the key exists. */

@@ -92,6 +92,7 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
     bucket,
     recheck: undefined,
   };
+  if (isSnowball(request)) return putSnowball({ ...call, audit: context.audit }, (each) => route(context, each));
   if (found.scope === 'bucket') demand(call, { action, bucket });
   if (found.scope === 'object') {
     const id = request.query.get('versionId');
@@ -112,7 +113,6 @@ export async function route(context: Context, received: S3Request): Promise<S3Re
   }
   if (changesData(found, request) && (await store.isInMirror(bucket, request.key))) throw new MirrorError();
   refuseAbsentFeatures(request.headers);
-  if (isSnowball(request)) return putSnowball(call, (each) => route(context, each));
   if (found.encryption === undefined) return found.run(call);
   checkEncryption(call, found.encryption);
   return withEncryptionHeaders(call, await found.run(call));

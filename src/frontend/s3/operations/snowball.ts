@@ -1,80 +1,82 @@
 /**
- * MinIO's snowball upload: a PutObject whose body is a tar archive, each file of which becomes an object. The archive
- * is held in memory, so that nothing is published before its signature is verified.
+ * MinIO's snowball upload: a PutObject whose body is a tar archive. Once the archive is verified, each entry runs as a
+ * PutObject of its own, which is authorised and audited like any other.
+ *
+ * The series can take long. It therefore ends when the client goes, and each PUT replaces only what its key held when
+ * the archive arrived.
  */
 import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
-import { promisify } from 'node:util';
-import { gunzip } from 'node:zlib';
-import { asOperatingError } from '../../../base/errors.js';
-import { MiB } from '../../../base/limits.js';
+import { Semaphore } from '../../../base/async/semaphore.js';
 import { ObjectError } from '../../../engine/namespace/api/object-store.js';
+import type { RequestNotes } from '../api/caller.js';
 import type { Body, Handler, S3Request, S3Response } from '../api/exchange.js';
+import type { Replaced } from '../api/store.js';
+import { archiveTooLarge } from '../archives/errors.js';
+import { ARCHIVE_BYTES_MAX, ARCHIVES_BYTES_MAX, CONTENT_STEP_BYTES } from '../archives/limits.js';
+import type { TarEntry } from '../archives/tar-archive.js';
+import { demand } from '../calls/access.js';
 import { type BucketCall, notImplemented } from '../calls/call.js';
-import { quoted } from '../calls/formats.js';
+import { quoted, unquoted } from '../calls/formats.js';
+import { CONTENT_HEADERS } from '../calls/metadata.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
-import type { Entry } from './tar-archive.js';
+import { VERSION_ID } from '../versions/naming.js';
 
 const HEADER = 'x-amz-meta-snowball-auto-extract';
 const OPTION = 'x-amz-meta-minio-snowball-';
-/** It holds before and after decompression. */
-const ARCHIVE_BYTES_MAX = 64 * MiB;
-const ARCHIVES_AT_ONCE = 2;
+/** The start of the name of a PAX record that holds a header of its entry. */
+const HEADER_RECORD = 'minio.metadata.';
 
-/** These describe the archive, and not the objects. */
+/** The headers of the request that describe the archive, and not the objects. */
 const ARCHIVE_HEADER = /^(content-|x-amz-(checksum-|sdk-checksum-|trailer|decoded-|meta-(minio-)?snowball-))/;
+/** The headers that an entry may bring besides `CONTENT_HEADERS`. None of them makes another operation of a PUT. */
+const ENTRY_HEADER =
+  /^x-amz-(meta-|acl$|grant-|tagging$|storage-class$|object-lock-|server-side-encryption|website-redirect-location$)/;
 
-let archives = 0;
+/** Uploads wait here before their bodies are read. The limit on requests in flight bounds their number. */
+const receivedBytes = new Semaphore(ARCHIVES_BYTES_MAX);
 
 export const isSnowball = ({ headers }: S3Request): boolean => headers.get(HEADER)?.toLowerCase() === 'true';
 
-const tooLarge = (): S3Error =>
-  new S3Error('EntityTooLarge', `A snowball archive may have ${ARCHIVE_BYTES_MAX / MiB} MiB. Send smaller batches.`);
-const unreadable = (cause: string): S3Error => new S3Error('InvalidRequest', `The archive cannot be read: ${cause}.`);
-const isGzip = (data: Buffer): boolean => data.toString('hex', 0, 2) === '1f8b';
+const hasOption = ({ headers }: S3Request, name: string): boolean =>
+  headers.get(OPTION + name)?.toLowerCase() === 'true';
 
-async function receiveArchive(body: Body): Promise<{ archive: Buffer; md5: string }> {
-  if (body.bytes === undefined) throw new S3Error('MissingContentLength');
-  if (body.bytes > ARCHIVE_BYTES_MAX) throw tooLarge();
-  const sent = Buffer.alloc(body.bytes);
-  let filled = 0;
-  const { md5 } = await body.receive(async (data) => {
-    if (filled + data.length > sent.length) throw new S3Error('IncompleteBody');
-    sent.set(data, filled);
-    filled += data.length;
-  });
-  if (!isGzip(sent)) return { archive: sent, md5 };
-  const archive = await promisify(gunzip)(sent, { maxOutputLength: ARCHIVE_BYTES_MAX }).catch(
-    (error: NodeJS.ErrnoException) => {
-      if (error.code === 'ERR_BUFFER_TOO_LARGE') throw tooLarge();
-      throw unreadable(asOperatingError(error).message);
-    },
-  );
-  return { archive, md5 };
-}
-
-/** Returns undefined for an entry that becomes no object. */
-function keyOf({ headers }: S3Request, { path, type }: Entry): string | undefined {
-  const isDirectory = type === 'Directory';
-  if (!isDirectory && !type.endsWith('File')) throw unreadable(`it has an entry of the type ${type}`);
-  if (path.includes('\ufffd') || path.split('/').includes('..')) {
-    throw unreadable('a name is not UTF-8, or contains ".."');
-  }
-  const name = posix.resolve('/', path);
-  if (isDirectory && (name === '/' || headers.get(`${OPTION}ignore-dirs`) === 'true')) return undefined;
-  if (name === '/') throw unreadable('a file has no name');
+/** Returns the key of a path in the archive. A ".." stays, so that the key can be refused by its name. */
+function objectKey({ headers }: S3Request, path: string): string {
   const prefix = Buffer.from(headers.get(`${OPTION}prefix`) ?? '', 'latin1').toString();
-  return posix.join('/', prefix, name, isDirectory ? '/' : '').slice(1);
+  const names = `${prefix}/${path}`.split('/');
+  return names.filter((name) => name !== '' && name !== '.').join('/');
 }
 
-function bodyOf({ hashing }: BucketCall, pieces: readonly Buffer[]): Body {
+/** Returns the entries that are to become objects, each with its key. */
+function withKeys(request: S3Request, entries: readonly TarEntry[]): { key: string; entry: TarEntry }[] {
+  const ignoresDirectories = hasOption(request, 'ignore-dirs');
+  const isIgnored = ({ isDirectory, path }: TarEntry): boolean =>
+    isDirectory && (ignoresDirectories || posix.join('/', path) === '/');
+  return entries
+    .filter((entry) => !isIgnored(entry))
+    .map((entry) => ({ key: objectKey(request, entry.path) + (entry.isDirectory ? '/' : ''), entry }));
+}
+
+function entryHeaders(request: S3Request, { records }: TarEntry): Map<string, string> {
+  const headers = new Map([...request.headers].filter(([name]) => !ARCHIVE_HEADER.test(name)));
+  for (const [record, value] of records) {
+    const name = record.startsWith(HEADER_RECORD) ? record.slice(HEADER_RECORD.length).toLowerCase() : '';
+    const describesObject = CONTENT_HEADERS.includes(name) || (ENTRY_HEADER.test(name) && !ARCHIVE_HEADER.test(name));
+    if (describesObject) headers.set(name, value.toString('latin1'));
+  }
+  return headers;
+}
+
+function entryBody({ hashing }: BucketCall, content: Buffer): Body {
   return {
-    bytes: pieces.reduce((sum, piece) => sum + piece.length, 0),
+    bytes: content.length,
     algorithm: undefined,
-    buffer: async () => Buffer.concat(pieces),
+    buffer: async () => content,
     receive(sink, algorithm) {
       async function* written(): AsyncGenerator<Buffer> {
-        for (const piece of pieces) {
+        for (let at = 0; at < content.length; at += CONTENT_STEP_BYTES) {
+          const piece = content.subarray(at, at + CONTENT_STEP_BYTES);
           await sink(piece);
           yield piece;
         }
@@ -84,44 +86,141 @@ function bodyOf({ hashing }: BucketCall, pieces: readonly Buffer[]): Body {
   };
 }
 
-async function unpack(call: BucketCall, put: Handler): Promise<S3Response> {
-  const { request } = call;
-  const { archive, md5 } = await receiveArchive(request.body);
-  if (isGzip(archive) || archive.toString('latin1', 257, 262) !== 'ustar') {
-    throw unreadable('it must be a tar file, either plain or compressed with gzip');
-  }
-  const { readTar } = await import('./tar-archive.js');
-  const { entries, fault } = await readTar(archive, call.clock);
-  if (fault !== undefined) throw unreadable(fault);
+function checkClient({ hasClientLeft }: S3Request): void {
+  if (hasClientLeft?.() === true) throw new S3Error('IncompleteBody', 'The connection was closed.');
+}
 
-  const objects = entries.map((entry) => ({ key: keyOf(request, entry), pieces: entry.pieces }));
-  const headers = new Map([...request.headers].filter(([name]) => !ARCHIVE_HEADER.test(name)));
-  for (const { key, pieces } of objects) {
-    if (key === undefined) continue;
-    await put({ ...request, key, headers, body: bodyOf(call, pieces), direct: undefined }).catch((thrown: unknown) => {
-      if (thrown instanceof ObjectError && thrown.reason === 'KeyMoved') {
-        throw notImplemented('A snowball upload with keys of several partitions');
-      }
-      const { s3Code, message } = asS3Error(thrown);
-      throw new S3Error(s3Code, `Unpacking has stopped at ${JSON.stringify(key)}: ${message}`, { cause: thrown });
-    });
+/** A router would send the archive again after a KeyMoved, and always to the same partition. */
+function asUploadError(thrown: unknown): S3Error {
+  const isElsewhere = thrown instanceof ObjectError && thrown.reason === 'KeyMoved';
+  return isElsewhere ? notImplemented('A snowball upload with keys of several partitions') : asS3Error(thrown);
+}
+
+/** Returns what each key holds now. A key that the store refuses holds nothing, and its PUT reports that. */
+async function presentObjects(call: BucketCall, keys: readonly string[]): Promise<Map<string, Replaced>> {
+  const present = new Map<string, Replaced>();
+  for (const key of new Set(keys)) {
+    checkClient(call.request);
+    try {
+      const object = key === '' ? undefined : await call.store.head(call.bucket, key);
+      if (object !== undefined) present.set(key, { etag: object.etag, modified: object.modified });
+    } catch (thrown) {
+      const error = asUploadError(thrown);
+      if (error.status >= 500) throw error;
+    }
   }
+  return present;
+}
+
+/** Runs the PUT of one entry, and reports it to the audit log. Returns its response or its error. */
+async function putEntry(
+  call: BucketCall,
+  put: Handler,
+  { key, entry, replaces }: { key: string; entry: TarEntry; replaces: Replaced | null },
+): Promise<S3Response | S3Error> {
+  const { request, clock } = call;
+  const { id = '', identity } = request.notes;
+  const notes: RequestNotes = { id, identity, operation: 'PutObject', source: `${request.bucket}/${request.key}` };
+  const run = async (): Promise<S3Response> => {
+    if (entry.content === undefined) throw new S3Error('InvalidRequest', 'A symbolic link or a device is skipped.');
+    if (key === '' || key.includes('\ufffd') || key.split('/').includes('..')) {
+      throw new S3Error('InvalidArgument', 'The name is empty, is not UTF-8, or contains "..".');
+    }
+    const headers = entryHeaders(request, entry);
+    const body = entryBody(call, entry.content);
+    return put({ ...request, key, headers, body, notes, replaces, direct: undefined });
+  };
+
+  const startMs = clock.monotonicMs();
+  const outcome = await run().catch(asUploadError);
+  const error = outcome instanceof S3Error ? outcome : undefined;
+  notes.refusal ??= error?.message;
+  call.audit?.record({
+    id,
+    address: request.client.address,
+    method: request.method,
+    bucket: request.bucket,
+    key,
+    version: outcome.headers?.[VERSION_ID]?.toString(),
+    notes,
+    status: outcome.status ?? 200,
+    error: error?.s3Code,
+    complete: true,
+    // The archive's own request counts the bytes.
+    bytesIn: 0,
+    bytesOut: 0,
+    durationMs: clock.monotonicMs() - startMs,
+    userAgent: request.headers.get('user-agent'),
+  });
+  return outcome;
+}
+
+/** A refused entry costs only itself (I16). A failure of the server ends the series, and the client repeats it. */
+async function putEntries(call: BucketCall, put: Handler, entries: readonly TarEntry[]): Promise<void> {
+  const { request } = call;
+  const objects = withKeys(request, entries);
+  const keys = objects.map(({ key }) => key);
+  const present = await presentObjects(call, keys);
+  let firstRefusal: { key: string; error: S3Error } | undefined;
+  let refusals = 0;
+  for (const { key, entry } of objects) {
+    await call.clock.yield();
+    checkClient(request);
+    const outcome = await putEntry(call, put, { key, entry, replaces: present.get(key) ?? null });
+    if (!(outcome instanceof S3Error)) {
+      // The archive may have the key again.
+      present.set(key, { etag: unquoted(String(outcome.headers?.etag)) });
+      continue;
+    }
+    if (outcome.status >= 500) {
+      const message = `Unpacking has stopped at ${JSON.stringify(key)}: ${outcome.message}`;
+      throw new S3Error(outcome.s3Code, message, { cause: outcome.cause });
+    }
+    // An entry that a later write has superseded counts as stored before that write.
+    const isSkipped = entry.content === undefined || outcome.s3Code === 'ConditionalRequestConflict';
+    if (isSkipped) continue;
+    firstRefusal ??= { key, error: outcome };
+    refusals++;
+  }
+
+  if (firstRefusal === undefined || hasOption(request, 'ignore-errors')) return;
+  const { key, error } = firstRefusal;
+  const summary = `The archive was unpacked, except for ${refusals} of its entries`;
+  throw new S3Error(error.s3Code, `${summary}. The first is ${JSON.stringify(key)}: ${error.message}`);
+}
+
+async function receiveAndUnpack(call: BucketCall, put: Handler, bytes: number): Promise<S3Response> {
+  const sent = Buffer.alloc(bytes);
+  let filled = 0;
+  const { md5 } = await call.request.body.receive(async (data) => {
+    if (filled + data.length > bytes) throw new S3Error('IncompleteBody');
+    sent.set(data, filled);
+    filled += data.length;
+  });
+  // Few servers ever get an archive, so the libraries are loaded on demand.
+  const { withDecompressed } = await import('../archives/compression.js');
+  const { readTar } = await import('../archives/tar-archive.js');
+  await withDecompressed(sent, call.clock, async (archive) => {
+    const entries = await readTar(archive, call.clock);
+    await putEntries(call, put, entries);
+  });
   return { headers: { etag: quoted(md5) } };
 }
 
 /** @param put authorises and stores one object */
 export async function putSnowball(call: BucketCall, put: Handler): Promise<S3Response> {
-  const { compat, notes, signature } = call.request;
+  const { bucket, request } = call;
+  const { compat, notes, signature, headers, body } = request;
   if (compat === undefined) throw notImplemented('A snowball upload without "--compat minio"');
   // A form or a presigned URL grants one key, and not all that its signer may write.
   if (notes.operation !== 'PutObject' || signature?.type !== 'REST-HEADER') {
     throw notImplemented('A snowball upload that is not one PutObject with an Authorization header');
   }
-  if (archives >= ARCHIVES_AT_ONCE) throw new S3Error('SlowDown');
-  archives++;
-  try {
-    return await unpack(call, put);
-  } finally {
-    archives--;
-  }
+  notes.operation = 'PutObjectExtract';
+  // Clients choose the archive's own key at random, so a sender who may write only the prefix must get through.
+  demand(call, { action: 's3:PutObject', bucket, key: objectKey(request, request.key), content: { headers } });
+  const { bytes } = body;
+  if (bytes === undefined) throw new S3Error('MissingContentLength');
+  if (bytes > ARCHIVE_BYTES_MAX) throw archiveTooLarge();
+  return receivedBytes.run(() => receiveAndUnpack(call, put, bytes), bytes);
 }

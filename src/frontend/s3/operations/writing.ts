@@ -34,7 +34,7 @@ function checkSize(bytes: number): void {
  * transfer.
  */
 export async function checkedCondition({ store, bucket, request }: BucketCall): Promise<Condition | undefined> {
-  const precondition = writeCondition(request.headers, request.key);
+  const precondition = writeCondition(request.headers, request.key, request.replaces);
   if (precondition !== undefined) precondition(await store.head(bucket, request.key));
   return precondition;
 }
@@ -140,7 +140,8 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
   const storageClass = wantedClass(call);
   const etag = key === undefined ? opaqueEtag(call) : undefined;
   // A pool never expects its key to exist, so an early test would spare nothing.
-  const precondition = etag === undefined ? await checkedCondition(call) : writeCondition(request.headers, request.key);
+  const precondition =
+    etag === undefined ? await checkedCondition(call) : writeCondition(request.headers, request.key, request.replaces);
   const cause = await causeOfReplicable(
     call,
     's3:ReplicateObject',

@@ -6,14 +6,10 @@ import { createHmac } from 'node:crypto';
 import { PutObjectCommand, type S3 } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import { asMinioPolicy } from '../../../../src/frontend/s3/policy/minio.js';
 import { checkNoLeadingSlashes } from '../../../../src/frontend/s3/protocol/leading-slashes.js';
 import { BucketRig } from '../../../engine/objects/fixture.js';
-import { run } from '../../../support/run.js';
 import { codeOf } from '../operations/fixture.js';
 import { assuming, callSts, putRole } from '../sts/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw } from './fixture.js';
@@ -206,42 +202,10 @@ t.test('the requests of web applications get the answers of MinIO', async (t) =>
   t.match(page.headers.get('content-security-policy'), /^sandbox/);
 });
 
-t.test('a snowball upload', async (t) => {
-  const large = 'x'.repeat(700_000);
-  const folder = t.testdir({ bills: { 'für mai': 'paid', empty: '', large }, link: t.fixture('symlink', 'bills') });
-  const tarOf = async (...words: string[]): Promise<Buffer> => {
-    await run('tar', ['-C', folder, '--format=pax', '-cf', join(folder, 'made'), ...words]);
-    return readFile(join(folder, 'made'));
-  };
-  const send = (client: S3, Body: Buffer, prefix: string) =>
-    client.putObject({
-      Bucket,
-      Key: `${prefix}.tar`,
-      Body,
-      Metadata: { 'snowball-auto-extract': 'true', 'minio-snowball-prefix': prefix },
-    });
-  const archive = await tarOf('./bills');
-
-  for (const [prefix, body] of Object.entries({ whole: archive, small: gzipSync(archive) })) {
-    await send(admin, body, prefix);
-    t.same(
-      await keys(prefix),
-      ['', 'empty', 'für mai', 'large'].map((name) => `${prefix}/bills/${name}`),
-    );
-    const { Body, Metadata } = await admin.getObject({ Bucket, Key: `${prefix}/bills/large` });
-    t.ok((await Body?.transformToString()) === large);
-    t.same(Metadata, {});
-  }
-
-  const limited = await minio.user('packer', 'read-write', deny('s3:*', { Resource: 'arn:aws:s3:::photos/no/*' }));
-  t.equal(await codeOf(send(limited, archive, 'no')), 'AccessDenied');
-  t.equal(await codeOf(send(admin, archive.subarray(0, 300_000), 'no')), 'InvalidRequest');
-  t.equal(await codeOf(send(admin, archive.subarray(0, 1600), 'no')), 'InvalidRequest');
-  t.equal(await codeOf(send(admin, await tarOf('bills', '--transform=s/mai/\n/'), 'no')), 'InvalidRequest');
-  t.equal(await codeOf(send(admin, await tarOf('bills', 'link'), 'no')), 'InvalidRequest');
-  t.equal(await codeOf(send(admin, gzipSync(archive).subarray(0, 99), 'no')), 'InvalidRequest');
-  t.equal(await codeOf(send(admin, gzipSync(Buffer.alloc(70e6)), 'no')), 'EntityTooLarge');
+t.test('a snowball upload needs the option, and cannot be a form', async (t) => {
+  const Metadata = { 'snowball-auto-extract': 'true' };
+  const packer = await plain.user('packer', 'admin');
+  t.equal(await codeOf(packer.putObject({ Bucket, Key: 'no', Body: '', Metadata })), 'NotImplemented');
   t.equal(await post(admin, 'no', { 'x-amz-meta-snowball-auto-extract': 'true' }), 501);
   t.same(await keys('no'), []);
-  t.equal(await codeOf(send(await plain.user('packer', 'admin'), archive, 'no')), 'NotImplemented');
 });

@@ -1,0 +1,111 @@
+/**
+ * Lists the entries of a tar archive that is in memory. The package `tar` decodes the headers. Its parser is not used,
+ * because that drops the PAX records in which MinIO's clients send an object's headers.
+ */
+import type { Buffer } from 'node:buffer';
+import { Header } from 'tar/header';
+import type { Clock } from '../../../base/async/clock.js';
+import { unreadableArchive } from './errors.js';
+import { EXTENDED_HEADER_BYTES_MAX, HEADER_STEP_BYTES } from './limits.js';
+
+const BLOCK_BYTES = 512;
+const FILE_TYPES = ['File', 'OldFile', 'ContiguousFile'];
+/** The headers that describe the next entry or the whole archive. */
+const EXTENSION_TYPES = ['ExtendedHeader', 'GlobalExtendedHeader', 'NextFileHasLongPath', 'NextFileHasLongLinkpath'];
+
+type Records = Map<string, Buffer>;
+
+export interface TarEntry {
+  /** Bytes that are not UTF-8 appear as U+FFFD. */
+  readonly path: string;
+  readonly isDirectory: boolean;
+  /** A hard link has the content of its target. A symbolic link or a device has none. */
+  readonly content: Buffer | undefined;
+  /** The PAX records of the entry. */
+  readonly records: ReadonlyMap<string, Buffer>;
+}
+
+/** Each record has the form "LENGTH NAME=VALUE\n", and LENGTH counts all of its bytes. */
+function addPaxRecords(records: Records, data: Buffer): void {
+  let rest = data;
+  while (rest.length > 0) {
+    const valueStart = rest.indexOf('=') + 1;
+    const [, length, name] = /^(\d+) ([^]+)=$/.exec(rest.toString('utf8', 0, valueStart)) ?? [];
+    const end = Number(length);
+    if (name === undefined || end <= valueStart || rest.toString('latin1', end - 1, end) !== '\n') {
+      throw unreadableArchive('a PAX record is damaged');
+    }
+    records.set(name, rest.subarray(valueStart, end - 1));
+    rest = rest.subarray(end);
+  }
+}
+
+/** GNU's long names become the PAX records that mean the same. */
+function addExtension(records: Records, { type }: Header, data: Buffer): void {
+  if (data.length > EXTENDED_HEADER_BYTES_MAX) throw unreadableArchive('an extended header is too large');
+  const name = data.at(-1) === 0 ? data.subarray(0, -1) : data;
+  if (type === 'ExtendedHeader') addPaxRecords(records, data);
+  if (type === 'NextFileHasLongPath') records.set('path', name);
+  if (type === 'NextFileHasLongLinkpath') records.set('linkpath', name);
+}
+
+function decodeHeader(block: Buffer, records: Records): Header {
+  const path = records.get('path')?.toString();
+  const sizeText = records.get('size')?.toString();
+  if (sizeText !== undefined && !/^\d+$/.test(sizeText)) throw unreadableArchive('a PAX record is damaged');
+  const size = sizeText === undefined ? undefined : Number(sizeText);
+  try {
+    // Without the whole path, a shortened one that ends with a slash would make a directory of a file.
+    return new Header(block, 0, { ...(path !== undefined && { path }), ...(size !== undefined && { size }) });
+  } catch {
+    // The library throws a plain Error for a malformed number.
+    throw unreadableArchive('it is not a tar file, or a header is damaged');
+  }
+}
+
+function isSparse({ type }: Header, records: Records): boolean {
+  return type === 'SparseFile' || [...records.keys()].some((name) => name.startsWith('GNU.sparse.'));
+}
+
+/** minio-go writes no end marker, so the archive may end after any entry. @throws S3Error InvalidRequest */
+export async function readTar(archive: Buffer, clock: Pick<Clock, 'yield'>): Promise<TarEntry[]> {
+  const entries: TarEntry[] = [];
+  const files = new Map<string, Buffer>();
+  let records: Records = new Map();
+  let at = 0;
+  let parsedBytes = 0;
+  while (at < archive.length) {
+    if (parsedBytes >= HEADER_STEP_BYTES) {
+      await clock.yield();
+      parsedBytes = 0;
+    }
+    parsedBytes += BLOCK_BYTES;
+    const start = at + BLOCK_BYTES;
+    const header = decodeHeader(archive.subarray(at, start), records);
+    if (header.nullBlock) break;
+    if (!header.cksumValid) throw unreadableArchive('it is not a tar file, or a header is damaged');
+    const { type, size = 0 } = header;
+    if (start + size > archive.length) throw unreadableArchive('it ends inside an entry');
+    const data = archive.subarray(start, start + size);
+    at = start + BLOCK_BYTES * Math.ceil(size / BLOCK_BYTES);
+
+    if (EXTENSION_TYPES.includes(type)) {
+      addExtension(records, header, data);
+      parsedBytes += size;
+      continue;
+    }
+    if (isSparse(header, records)) throw unreadableArchive('it has a sparse file');
+    const path = records.get('path')?.toString() ?? header.path ?? '';
+    const isDirectory = type === 'Directory';
+    let content = isDirectory || FILE_TYPES.includes(type) ? data : undefined;
+    if (type === 'Link') {
+      content = files.get(records.get('linkpath')?.toString() ?? header.linkpath ?? '');
+      if (content === undefined) throw unreadableArchive('it lacks the target of a hard link');
+    }
+    if (content !== undefined) files.set(path, content);
+    entries.push({ path, isDirectory, content, records });
+    records = new Map();
+  }
+  if (records.size > 0) throw unreadableArchive('it ends inside an entry');
+  return entries;
+}
