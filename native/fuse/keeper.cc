@@ -8,6 +8,8 @@
 // The descriptor that $OSTRAKA_KEY_FD names holds the master key of an encrypted pool. It stays open, and every daemon
 // inherits it.
 //
+// With $OSTRAKA_FOR_SERVER, SIGHUP asks for no stop. `ostraka server` reloads on it, and may not be its only receiver.
+//
 // It is a separate program because it needs 1 MB of memory, where an idle Node process needs 40.
 #include <dirent.h>
 #include <fcntl.h>
@@ -98,10 +100,11 @@ void closeInherited() {
   closedir(all);
 }
 
-bool isStop(int status) {
-  return WIFSIGNALED(status) &&
-         (WTERMSIG(status) == SIGTERM || WTERMSIG(status) == SIGINT || WTERMSIG(status) == SIGHUP);
+bool isStopSignal(int signal) {
+  return signal == SIGTERM || signal == SIGINT || (signal == SIGHUP && getenv("OSTRAKA_FOR_SERVER") == nullptr);
 }
+
+bool isStop(int status) { return WIFSIGNALED(status) && isStopSignal(WTERMSIG(status)); }
 
 class Keeper {
  public:
@@ -191,7 +194,7 @@ class Keeper {
   void takeSignals() {
     signalfd_siginfo info;
     while (read(signals_, &info, sizeof info) == sizeof info)
-      if (info.ssi_signo != SIGCHLD) asked_ = static_cast<int>(info.ssi_signo);
+      if (isStopSignal(static_cast<int>(info.ssi_signo))) asked_ = static_cast<int>(info.ssi_signo);
     // A daemon that is taking over a mount and has no signal handler yet would leave the mount dead.
     if (asked_ == 0 || daemon_ == 0 || !listens_) return;
     kill(daemon_, asked_);

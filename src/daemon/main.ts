@@ -29,12 +29,13 @@ import { concealedLog } from '../pool/process/concealed-log.js';
 import { errorMessage } from '../pool/process/error-message.js';
 import { KeptListeners } from '../pool/process/kept-listeners.js';
 import { inheritedKeys } from '../pool/process/key-descriptor.js';
-import { daemonCommand, SERVE, type LaunchMessage, HOLD_PORTS } from '../pool/process/launch.js';
+import { daemonCommand, FOR_SERVER, SERVE, type LaunchMessage } from '../pool/process/launch.js';
 import { startWatchdog } from '../pool/process/liveness.js';
 import { stderrLog } from '../pool/process/logger.js';
 import { keepMemory } from '../pool/process/memory-keeper.js';
 import { sendToParent } from '../pool/process/parent-channel.js';
 import { serviceManagerOf, type ServiceManager } from '../pool/process/service-manager.js';
+import { surviveHangups } from '../pool/process/stop-signals.js';
 import { execNextDaemon, CONNECTION_NAME, takeoverOf } from '../pool/process/takeover.js';
 import { checkDescriptorLimit } from '../data/storage/segments/descriptor-budget.js';
 import { Daemon } from './daemon.js';
@@ -135,6 +136,8 @@ async function main(args: readonly string[]): Promise<number> {
   const [name = '', mountpoint = '', options = '', work] = args;
   // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
+  const forServer = process.env[FOR_SERVER] === '1';
+  if (forServer) surviveHangups();
   const lasting = work === undefined || work === SERVE;
   const folders = await settleState(ownFolders(), name);
   let keys: PoolKeys | undefined;
@@ -194,8 +197,9 @@ async function main(args: readonly string[]): Promise<number> {
       work,
       // A command can report the failure. After a crash or at boot, it is better to keep trying.
       needsS3: work === SERVE && process.connected,
+      forServer,
       // The daemons that follow a crash or a restart inherit the variable, but have no command that opens the ports.
-      holdsPorts: process.env[HOLD_PORTS] === '1' && process.connected,
+      holdsPorts: forServer && process.connected,
       mountOptions,
       takeover,
       listeners,

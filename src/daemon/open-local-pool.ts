@@ -2,6 +2,7 @@
  * Opens a daemon's pool, and handles the failures whose cause is this machine: its system disk, or files that belong to
  * root.
  */
+import { openAheadOfCommands } from '../admin/client/open-ahead.js';
 import { openWhenFree } from '../admin/client/pool-status.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
@@ -75,7 +76,7 @@ async function openLocalPool(
 
 /** @param staysOpen the pool is mounted or served */
 export function openDaemonPool(
-  { folders, definition, mountpoint, mountOptions, log, progress, workingFailed }: DaemonOptions,
+  { folders, definition, mountpoint, mountOptions, log, progress, workingFailed, forServer = false }: DaemonOptions,
   session: MountSession,
   staysOpen: boolean,
   given: Pick<PoolOptions, 'environment' | 'onInvalidate'>,
@@ -96,5 +97,6 @@ export function openDaemonPool(
   // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition
   // has a lease.
   if (session.takesOver || definition.cluster !== undefined) return open();
-  return openWhenFree(folders, definition, staysOpen, open);
+  if (staysOpen) return openAheadOfCommands({ folders, definition, isPatient: forServer, progress }, open);
+  return openWhenFree(folders, definition, false, open);
 }

@@ -12,6 +12,8 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
   readonly work?: string | undefined;
   /** Whether `start` fails if S3 is enabled and its server cannot start. */
   readonly needsS3?: boolean;
+  /** The daemon is that of `ostraka server`, which waits for as long as commands keep the pool open. */
+  readonly forServer?: boolean;
   /** The servers do not listen before the request `server-listen`. */
   readonly holdsPorts?: boolean;
   /** Called if the working replica fails. The next daemon builds a new one. */

@@ -34,9 +34,6 @@ t.test('a command opens a pool that is not mounted, others are told, and nothing
     t.match(status, { state: 'unmounted', work: 'check', mountpoint: null });
     t.match((await pool.ostraka(['status', pool.name])).stdout, /unmounted \(check running\)/);
     t.match((await pool.ostraka(['list'])).stdout, /unmounted \(check running\)/);
-    const mount = await pool.ostraka(['mount', pool.name, pool.mountpoint], { mayFail: true });
-    t.equal(mount.code, 4);
-    t.match(mount.stderr, new RegExp(`in use by "ostraka check", process ${status.daemon_pid}`));
     const unmount = await pool.ostraka(['unmount', pool.name], { mayFail: true });
     t.equal(unmount.code, 3);
     t.match(unmount.stderr, /is not mounted: it is open for "ostraka check"/);

@@ -1,15 +1,16 @@
 /**
  * When several commands find a pool closed at the same time, this lock lets one of them start the daemon while the
  * others wait and then use it. Starting a daemon for each would load the machine for a minute, only to have all but one
- * refused. The lock is just an optimisation: the locks on the disks decide which process owns the pool (I9).
+ * refused. A daemon that will mount or serve the pool takes the lock too (`open-ahead.ts`). The lock only orders the
+ * contenders: the locks on the disks decide which process owns the pool (I9).
  */
 import { crashOnBug, isErrno } from '../../base/errors.js';
 import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
 import { ensureFolder, poolPaths, type Folders } from '../../pool/config/folders.js';
 
 /**
- * Runs `open` unless another command holds the lock. The lock is released when `open` settles or the process exits.
- * @returns undefined if another command holds the lock
+ * Runs `open` unless another process holds the lock. The lock is released when `open` settles or the process exits.
+ * @returns undefined if another process holds the lock
  */
 export async function withOpeningLock<T>(
   folders: Folders,
@@ -33,4 +34,10 @@ export async function withOpeningLock<T>(
   } finally {
     await directory.close();
   }
+}
+
+/** Returns true if another process holds the lock. */
+export async function isBeingOpened(folders: Folders, pool: string): Promise<boolean> {
+  const wasFree = await withOpeningLock(folders, pool, async () => true);
+  return wasFree === undefined;
 }

@@ -31,6 +31,15 @@ const OWNER_LIMIT_MS = 10_000;
 const SERVED_BACKUP_LIMIT_MS = 600_000;
 const OWNER_POLL_MS = 250;
 
+/** The pool is open for a command, and closes when that ends. */
+export class OpenForCommandError extends OperatingError {
+  constructor(pool: string, work: string, pid: number) {
+    super('EBUSY', `pool "${pool}" is in use by "ostraka ${work}", process ${pid}`, {
+      hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
+    });
+  }
+}
+
 /** Asks the daemon for the status, or examines the disks if no daemon runs. */
 export async function poolStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
   return (await daemonStatus(folders, definition)) ?? offlineStatus(folders, definition);
@@ -67,7 +76,7 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 
 /**
  * A command calls this before it changes a whole pool without going through a daemon.
- * @param staysOpen the caller will mount or serve the pool
+ * @param staysOpen the caller will mount or serve the pool. Its daemon waits for commands, so they are no obstacle.
  * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or
  * open for a command
  */
@@ -76,7 +85,10 @@ export async function refuseMountedPool(
   definition: PoolDefinition,
   { staysOpen = false } = {},
 ): Promise<void> {
-  await refuseServedPool(folders, definition, staysOpen);
+  const waitsForCommands = staysOpen && definition.cluster === undefined;
+  await refuseServedPool(folders, definition, staysOpen).catch((error: unknown) => {
+    if (!waitsForCommands || !(error instanceof OpenForCommandError)) throw error;
+  });
   await refuseWaitingMount(definition);
 }
 
@@ -90,11 +102,7 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition, st
   // Another machine's backup may open a closed pool at any time. It must not keep the pool from starting, and resumes
   // by itself.
   if (staysOpen && work === SERVED_BACKUP) return stopServedBackup(folders, definition);
-  if (work !== null) {
-    throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
-      hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
-    });
-  }
+  if (work !== null) throw new OpenForCommandError(definition.name, work, pid);
   if (mountpoint === null) {
     throw new OperatingError(
       'EBUSY',

@@ -32,6 +32,8 @@ export interface ImportOptions {
   readonly force?: boolean | undefined;
   /** The state directory of `ostraka server`. By default, a pool that has one on a disk keeps it. */
   readonly stateFolder?: string | undefined;
+  /** The caller will serve the pool, and waits for the commands that have it open. */
+  readonly staysOpen?: boolean;
 }
 
 export interface Imported {
@@ -46,7 +48,7 @@ export interface Imported {
  * another history of the pool
  */
 export async function importPool(options: ImportOptions): Promise<Imported> {
-  const { folders, directories, name: chosen } = options;
+  const { folders, directories, name: chosen, staysOpen = false } = options;
   const wanted = [...new Set(directories.map(resolvePlace))];
   const { pools, failures } = await findPools(placeOpener(), wanted);
   for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
@@ -109,7 +111,7 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
   };
   const existing = await findDefinition(folders, name);
   let definition = define(existing);
-  if (existing !== undefined) await refuseMountedPool(folders, existing);
+  if (existing !== undefined) await refuseMountedPool(folders, existing, { staysOpen });
   await options.verifyKey?.(definition, superblocks);
   if (existing === undefined) await addDefinition(folders, definition);
   else definition = await changeDefinition(folders, name, define);

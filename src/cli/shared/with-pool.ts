@@ -8,7 +8,7 @@ import type { Client, ControlRequest, AnswerOf } from '../../admin/operations.js
 import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js';
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { nodeNotRunning } from '../../pool/config/cluster-settings.js';
 import { poolPaths, type Folders } from '../../pool/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
@@ -112,36 +112,40 @@ async function joinOrLaunch(
   const progress = (text: string): void => {
     if (showsProgress) output.note(text);
   };
+  /** Returns undefined if another process is opening the pool. */
+  const launch = async (wasRefused: boolean): Promise<Joined | Launched | undefined> => {
+    if (definition.cluster !== undefined && !repairs) throw nodeNotRunning(definition.name, definition.cluster);
+    await refuseMountedPool(folders, definition);
+    const mountOptions = (await isQuiet(quiet)) ? 'ro' : '';
+    // A person may take long to type, so this comes before the lock.
+    const keys = await unlockToOpen(context, definition);
+    // Loaded on demand, because a command that finds a mounted or served pool does not need it.
+    const { withOpeningLock } = await import('../../admin/client/opening-lock.js');
+    return withOpeningLock(folders, definition.name, async () => {
+      const justOpened = await join(folders, definition, quiet);
+      if (justOpened !== undefined) return justOpened;
+      // After a refusal, check the locks first: a new daemon would only be refused again.
+      if (wasRefused) await refuseOpenPool(definition);
+      return launchDaemon({
+        folders,
+        pool: definition.name,
+        mountpoint: undefined,
+        work: verb,
+        foreground: false,
+        mountOptions,
+        keys,
+        progress,
+      });
+    });
+  };
   let noteAtMs = systemClock.monotonicMs() + SILENT_MS;
   let endMs = Infinity;
   for (;;) {
     const wasRefused = endMs < Infinity;
     try {
       const joined = await join(folders, definition, quiet);
-      if (joined !== undefined) return joined;
-      if (definition.cluster !== undefined && !repairs) throw nodeNotRunning(definition.name, definition.cluster);
-      await refuseMountedPool(folders, definition);
-      const mountOptions = (await isQuiet(quiet)) ? 'ro' : '';
-      // A person may take long to type, so this comes before the lock.
-      const keys = await unlockToOpen(context, definition);
-      // Loaded on demand, because a command that finds a daemon does not need it.
-      const { withOpeningLock } = await import('../../admin/client/opening-lock.js');
-      const opened = await withOpeningLock(folders, definition.name, async () => {
-        const justOpened = await join(folders, definition, quiet);
-        if (justOpened !== undefined) return justOpened;
-        // After a refusal, check the locks first: a new daemon would only be refused again.
-        if (wasRefused) await refuseOpenPool(definition);
-        return launchDaemon({
-          folders,
-          pool: definition.name,
-          mountpoint: undefined,
-          work: verb,
-          foreground: false,
-          mountOptions,
-          keys,
-          progress,
-        });
-      });
+      const opened =
+        joined === undefined ? await launch(wasRefused) : await unlessOvertaken(folders, definition, joined);
       if (opened !== undefined) return opened;
       if (systemClock.monotonicMs() >= noteAtMs) {
         output.note('Another command is opening the pool: waiting…');
@@ -157,6 +161,19 @@ async function joinOrLaunch(
     }
     await systemClock.sleep(REFUSED_POLL_MS);
   }
+}
+
+/**
+ * Gives up the connection to another command's daemon while a mount or a server waits for the pool. Commands that
+ * overlap would otherwise keep that daemon open for ever.
+ */
+async function unlessOvertaken(folders: Folders, pool: PoolDefinition, joined: Joined): Promise<Joined | undefined> {
+  if (!joined.unmounted) return joined;
+  const { isBeingOpened } = await import('../../admin/client/opening-lock.js');
+  const mustWait = await isBeingOpened(folders, pool.name).catch(orElse(false));
+  if (!mustWait) return joined;
+  joined.client.close();
+  return undefined;
 }
 
 /**

@@ -67,8 +67,8 @@ export const SERVE = 'serve';
  */
 export const SERVED_BACKUP = 'backup serve';
 
-/** This variable passes `LaunchOptions.holdsPorts` to the daemon. */
-export const HOLD_PORTS = 'OSTRAKA_HOLD_PORTS';
+/** This variable passes `LaunchOptions.forServer` to the keeper and its daemons. */
+export const FOR_SERVER = 'OSTRAKA_FOR_SERVER';
 
 export const launchMessageSchema = v.union([
   /** Sent before each step that may be slow. */
@@ -84,6 +84,8 @@ export const launchMessageSchema = v.union([
 ]);
 
 export type LaunchMessage = v.InferOutput<typeof launchMessageSchema>;
+
+type Ready = Extract<LaunchMessage, { ready: unknown }>['ready'];
 
 export interface LaunchOptions {
   readonly folders: Folders;
@@ -107,8 +109,11 @@ export interface LaunchOptions {
   readonly logsToFile?: boolean;
   /** In the foreground, it logs to standard output instead. */
   readonly logsToOutput?: boolean;
-  /** The servers do not listen before the request `server-listen`. */
-  readonly holdsPorts?: boolean;
+  /**
+   * The daemon is that of `ostraka server`. It waits for as long as commands keep the pool open, does not listen before
+   * the request `server-listen`, and survives SIGHUP.
+   */
+  readonly forServer?: boolean;
   /** Stops the daemon, also while it starts. */
   readonly signal?: AbortSignal;
   /** Called before each slow step of the start. */
@@ -164,7 +169,7 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
 /** A service manager that started this command watches the command, so the daemon must not send it notifications. */
 export function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
-  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR, HOLD_PORTS]) {
+  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR, FOR_SERVER]) {
     Reflect.deleteProperty(env, name);
   }
   return env;
@@ -251,7 +256,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const [program = '', ...words] = commandLine;
   const key = options.keys && createKeyDescriptor(options.keys);
   const stdio: StdioOptions = ['ignore', output, output, 'ipc'];
-  const passed: NodeJS.ProcessEnv = options.holdsPorts === true ? { [HOLD_PORTS]: '1' } : {};
+  const passed: NodeJS.ProcessEnv = options.forServer === true ? { [FOR_SERVER]: '1' } : {};
   if (key !== undefined) {
     passed[KEY_DESCRIPTOR] = String(stdio.length);
     stdio.push(key);
@@ -268,7 +273,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const stop = (): void => void child.kill('SIGTERM');
   if (signal?.aborted === true) stop();
   signal?.addEventListener('abort', stop);
-  const ready = await new Promise<Extract<LaunchMessage, { ready: unknown }>['ready']>((resolve, reject) => {
+  const ready = await new Promise<Ready | 'hung up'>((resolve, reject) => {
     child.on('error', (error) => {
       reject(
         asOperatingError(error, { path: program, hint: 'A part of Ostraka is missing: install or build it again.' }),
@@ -282,6 +287,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
       else resolve(message.output.ready);
     });
     void ended.then((how) => {
+      if (how === 'SIGHUP' && options.forServer === true) resolve('hung up');
       reject(
         new OperatingError('EIO', `the daemon of pool "${pool}" exited while starting (${how})`, {
           path: logPath,
@@ -290,6 +296,11 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
       );
     });
   }).finally(() => log?.close());
+  // A new process is in this one's process group for a moment, and Node cannot handle a signal while it starts.
+  if (ready === 'hung up') {
+    signal?.removeEventListener('abort', stop);
+    return launchDaemon(options);
+  }
   const disconnect = (): void => {
     if (child.connected) child.disconnect();
   };

@@ -53,7 +53,9 @@ export class TestServer {
   }
 
   spawn(words: readonly string[] = this.place.disks, env: NodeJS.ProcessEnv = {}): void {
-    const child = spawn(process.execPath, [mainProgram, 'server', ...words], { env: { ...this.env, ...env } });
+    // The server leads a process group, which a test may signal.
+    const options = { env: { ...this.env, ...env }, detached: true };
+    const child = spawn(process.execPath, [mainProgram, 'server', ...words], options);
     this.#child = child;
     this.stdout = '';
     this.stderr = '';
@@ -61,13 +63,21 @@ export class TestServer {
     child.stderr.setEncoding('utf8').on('data', (text: string) => (this.stderr += text));
   }
 
+  get pid(): number {
+    return this.#child?.pid ?? NaN;
+  }
+
+  get hasExited(): boolean {
+    return this.#child?.exitCode !== null || this.#child.signalCode !== null;
+  }
+
+  endInput(text: string): void {
+    this.#child?.stdin?.end(text);
+  }
+
   async start(words?: readonly string[], env?: NodeJS.ProcessEnv): Promise<void> {
     this.spawn(words, env);
-    await until(
-      'the server has started',
-      async () => /^Console: .*\n/m.test(this.stdout) || this.#child?.exitCode !== null,
-      120_000,
-    );
+    await until('the server has started', async () => /^Console: .*\n/m.test(this.stdout) || this.hasExited, 120_000);
     const [, endpoint, console] = /^S3: +(\S+)\nConsole: (\S+)/m.exec(this.stdout) ?? [];
     if (endpoint === undefined || console === undefined) throw new Error(this.stdout + this.stderr);
     this.endpoint = endpoint;
@@ -76,6 +86,7 @@ export class TestServer {
 
   /** Resolves with the exit code. */
   async stop(): Promise<unknown> {
+    if (this.hasExited) throw new Error(`the server has exited: ${this.stdout}${this.stderr}`);
     const ended = once(this.#child ?? process, 'close');
     this.#child?.kill('SIGTERM');
     return (await ended)[0];

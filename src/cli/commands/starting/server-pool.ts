@@ -204,7 +204,8 @@ async function adopt(
   );
   const disks = dataPlaces(membership.members).filter((directory) => directories.includes(directory));
   const stateFolder = ownState() ?? (await newestState(disks)) ?? join(disks[0] ?? '', STATE_DIRECTORY);
-  const { definition } = await importPool({ folders, directories, name: wanted.name ?? same?.name, stateFolder });
+  const name = wanted.name ?? same?.name;
+  const { definition } = await importPool({ folders, directories, name, stateFolder, staysOpen: true });
   if (wanted.code !== undefined && formatCode(wanted.code) !== definition.code) {
     output.warning(`the pool keeps its code ${definition.code}. "ostraka class" changes it.`);
   }

@@ -231,7 +231,7 @@ Example:
       ...daemon,
       foreground: true,
       logsToOutput: true,
-      holdsPorts: true,
+      forServer: true,
       signal: stopping.signal,
       progress,
     });
