@@ -9,12 +9,15 @@ import { mayHaveStraySockets } from '../base/async/stray-sockets.js';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { ownFolders } from '../pool/config/folders.js';
+import { surviveHangups } from '../pool/process/stop-signals.js';
 import { runCommand } from './program.js';
 import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
 import { ownArguments } from './input/typed-paths.js';
 
 async function main(): Promise<void> {
+  // The code of the verb takes a while to load, and a server must not end meanwhile.
+  if (process.argv[2] === 'server') surviveHangups();
   const output = new Output();
   const crash = (thrown: unknown): never => {
     output.error(thrown);
@@ -25,7 +28,7 @@ async function main(): Promise<void> {
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {
       // The reader of the output may stop reading, as head(1) does.
-      if (error.code === 'EPIPE') return;
+      if (error.code === 'EPIPE' || output.isLog) return;
       const { code, message } = asOperatingError(error);
       const failure = new OperatingError(code, `the output cannot be written: ${message}`);
       output.error(failure);

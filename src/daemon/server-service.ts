@@ -162,6 +162,13 @@ class Server implements ServerControl {
     return this.dependencies.listen();
   }
 
+  async reloadCertificates(): Promise<string[]> {
+    // A daemon without HTTPS does not load the code for TLS.
+    const { reloadKeyPairs } = await import('../frontend/s3/http/certificates.js');
+    const problems = await reloadKeyPairs();
+    return problems.map((problem) => `the old certificate stays in use: ${problem}`);
+  }
+
   store(settings: Copy = {}): Promise<void> {
     return this.#storing
       .enqueue(() => this.#writeCopy(settings))

@@ -102,6 +102,8 @@ export interface ServerControl {
   cancelStart(): Promise<void>;
   /** Opens the ports, which a daemon that `ostraka server` has launched keeps closed until then. */
   listen(): Promise<void>;
+  /** Loads the certificates of S3, the websites and the console again. Resolves with warnings. */
+  reloadCertificates(): Promise<string[]>;
   /** It does nothing unless the pool is that of `ostraka server`. */
   store(): Promise<void>;
 }

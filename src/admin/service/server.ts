@@ -36,6 +36,15 @@ export const serverOperations = [
     },
   }),
   serviceOperation({
+    name: 'server-reload',
+    summary: 'Load the certificates of S3, the websites and the console again',
+    access: 'socket',
+    changes: true,
+    request: {},
+    answer: v.object({ warnings: texts }),
+    run: async (service) => ({ warnings: await serverOf(service).reloadCertificates() }),
+  }),
+  serviceOperation({
     name: 'server-store',
     summary: "Copy this machine's alert receivers and the settings of its servers to the disks of a server's pool",
     access: 'socket',

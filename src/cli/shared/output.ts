@@ -23,6 +23,8 @@ export class Output {
   readonly colours: Colours;
   /** Set if `--json` was given. Standard output then receives only the JSON document, and text results are dropped. */
   wantsJson = false;
+  /** Set by a server, which goes on if its output cannot be written, as after its terminal has closed. */
+  isLog = false;
   /** See `forPart`. */
   document: unknown;
   #isPart = false;

@@ -119,6 +119,7 @@ t.test('few operations were left out', async (t) => {
     'stream-exchange',
     'server-start',
     'server-listen',
+    'server-reload',
     'server-store',
   ];
   t.same(

@@ -125,6 +125,7 @@ t.test('* does not reach what names a path or a command, or controls access to t
     'console-password',
     'server-start',
     'server-listen',
+    'server-reload',
     'server-store',
     'sso-add',
     'sso-edit',

@@ -142,7 +142,8 @@ async function migration(t: Test, { server, succeeded }: Lab): Promise<void> {
     await socket.request({ verb: 'server-start', user: 'admin', password: PASSWORD, options });
     await socket.request({ verb: 'server-store' });
     await socket.request({ verb: 'server-listen' });
-    succeeded.add('server-start').add('server-listen').add('server-store');
+    await socket.request({ verb: 'server-reload' });
+    succeeded.add('server-start').add('server-listen').add('server-reload').add('server-store');
   } finally {
     socket.close();
   }

@@ -146,7 +146,7 @@ export const serverActions: readonly Action[] = [
   },
   {
     name: 'revoke the root key of a server',
-    operations: ['server-start', 'server-listen', 'server-store'],
+    operations: ['server-start', 'server-listen', 'server-reload', 'server-store'],
     routes: ['far'],
     async plan(world) {
       const far = await world.far();
@@ -160,6 +160,8 @@ export const serverActions: readonly Action[] = [
           await rm(String(far.pool.env.OSTRAKA_CONFIG_DIR), { recursive: true });
           await far.start();
           claim('the revoked key works after a restart', isServed(await far.s3('')), false);
+          await far.reload();
+          claim('the revoked key works after a reload', isServed(await far.s3('')), false);
           await far.pool.ostraka(words`alert test far`);
           claim('the receiver of alerts has survived', world.webhooks.count(hook) > 0);
           await far.pool.ostraka(words`key enable far ${FAR_KEY.id}`);

@@ -17,6 +17,7 @@ export const FAR_KEY: Key = { id: 'far-root', secret: 'far-root-secret' };
 
 export class FarServer {
   #process: ChildProcess | undefined;
+  #output = '';
 
   private constructor(
     private readonly world: Machine,
@@ -75,14 +76,20 @@ export class FarServer {
     const root = { OSTRAKA_ROOT_USER: FAR_KEY.id, OSTRAKA_ROOT_PASSWORD: FAR_KEY.secret };
     const child = spawn(process.execPath, args, { env: { ...env, ...root, NODE_OPTIONS: '' } });
     this.#process = child;
-    let output = '';
+    this.#output = '';
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (data) => {
-        output += String(data);
+        this.#output += String(data);
       });
     }
-    await until('the far server starts', async () => /^S3: /m.test(output) || child.exitCode !== null, HANG_MS);
-    if (child.exitCode !== null) throw new Error(`the far server has exited: ${output}`);
+    await until('the far server starts', async () => /^S3: /m.test(this.#output) || child.exitCode !== null, HANG_MS);
+    if (child.exitCode !== null) throw new Error(`the far server has exited: ${this.#output}`);
+  }
+
+  async reload(): Promise<void> {
+    this.#output = '';
+    this.#process?.kill('SIGHUP');
+    await until('the far server reloads', async () => /^The reload /m.test(this.#output), HANG_MS);
   }
 
   async stop(): Promise<void> {

@@ -59,6 +59,7 @@ class ConfigReader {
   constructor(
     private readonly file: YamlFile,
     private readonly folder: string,
+    private readonly env: NodeJS.ProcessEnv,
   ) {}
 
   sections() {
@@ -166,7 +167,7 @@ class ConfigReader {
 
   /** The message omits the name, which may be a secret that was written in its place. */
   #variable(name: string): string {
-    const value = Object.hasOwn(process.env, name) ? process.env[name] : undefined;
+    const value = Object.hasOwn(this.env, name) ? this.env[name] : undefined;
     const secret = trimInvisible(value ?? '');
     if (secret === '') refuse('EINVAL', 'this variable is not set, or is blank', 'Give its name without a $.');
     this.variables.push(name);
@@ -258,9 +259,9 @@ export function refuseMistakes(output: Output, file: string, found: readonly Mis
 }
 
 /** @throws OperatingError */
-export async function readConfig(output: Output, file: string): Promise<Config> {
+export async function readConfig(output: Output, file: string, env = process.env): Promise<Config> {
   const yaml = new YamlFile(await readSavedText(file, 'the configuration', output));
-  const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'));
+  const reader = new ConfigReader(yaml, dirname(pathOfFile(file) ?? '.'), env);
   const sections = await reader.sections();
   refuseMistakes(output, file, yaml.mistakes);
   return { file, sections, variables: reader.variables, warnings: reader.warnings };

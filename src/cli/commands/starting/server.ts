@@ -2,37 +2,49 @@
  * `ostraka server`: creates or opens a pool, and serves S3 and the console in the foreground. It may be the first
  * process of a container.
  */
+import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { checkOperator } from '../../../admin/access/operator-account.js';
 import { ROOT_USER } from '../../../admin/accounts/root.js';
 import { refuseMountedPool, requestStatus } from '../../../admin/client/pool-status.js';
 import type { Client } from '../../../admin/operations.js';
+import { reachDaemon } from '../../../admin/socket/control-client.js';
 import { systemClock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
 import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { ignoreCodes } from '../../../base/expected-errors.js';
 import { parseCode } from '../../../base/values/code.js';
-import { checkPoolName, definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
+import type { Folders } from '../../../pool/config/folders.js';
+import {
+  checkPoolName,
+  definedPools,
+  readDefinition,
+  type PoolDefinition,
+} from '../../../pool/config/pool-definition.js';
 import { checkCertificate, isExposed } from '../../../pool/config/s3-settings.js';
 import { withServerOptions, type ServerOptions } from '../../../pool/config/server-settings.js';
 import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
 import { checkBucketName } from '../../../engine/objects/bucket-store.js';
 import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
 import { onStopSignal } from '../../../pool/process/stop-signals.js';
+import { pathOfFile } from '../../input/saved-file.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { command, type Session } from '../../shared/command.js';
-import { askDaemon, warnOfStart, withDaemon } from '../../shared/with-pool.js';
+import { askDaemon, closing, warnOfStart, withDaemon } from '../../shared/with-pool.js';
 import type { Config } from '../apply/config-file.js';
 import { waitInForeground } from '../mounting/foreground.js';
 import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
+import { Reloads } from './reloads.js';
 import { SERVER_FLAGS, serverOptionsOf, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 
 const PREFIXES = ['OSTRAKA', 'MINIO'];
 /** A container's health check is ended after a few seconds more. */
 const HEALTH_MS = 8000;
+/** How often a reload looks for the daemon while that is being replaced. */
+const DAEMON_POLL_MS = 200;
 
 interface Root {
   readonly user: string;
@@ -45,6 +57,8 @@ interface Wanted {
   readonly root: Root;
   readonly options: ServerOptions;
   readonly config: Config | undefined;
+  /** The environment of the start, which still has the variables with secrets. */
+  readonly env: NodeJS.ProcessEnv;
   readonly warnings: readonly string[];
 }
 
@@ -75,10 +89,14 @@ async function readRoot(session: Session, used: string[]): Promise<Root> {
   return { user, password };
 }
 
-async function readConfigFile({ output }: Session, file: string | undefined): Promise<Config | undefined> {
+async function readConfigFile(
+  { output }: Session,
+  file: string | undefined,
+  env: NodeJS.ProcessEnv,
+): Promise<Config | undefined> {
   if (file === undefined) return undefined;
   const { readConfig } = await import('../apply/config-file.js');
-  return readConfig(output, file);
+  return readConfig(output, file, env);
 }
 
 /** Makes all checks that need no pool, and removes the variables with secrets, so that the daemon does not get them. */
@@ -92,13 +110,14 @@ async function takeWanted(session: Session, given: ServerFlags): Promise<Wanted>
   await checkCertificate(servers.console);
   for (const name of flags.bucket ?? []) checkBucketName(name);
   if (flags.name !== undefined) checkPoolName(flags.name);
-  const config = await readConfigFile(session, flags.config);
+  const env = { ...process.env };
+  const config = await readConfigFile(session, flags.config, env);
 
   const secrets = config?.variables ?? [];
   warnings.push(...ignoredVariables(process.env, [...used, ...secrets]));
   const passwords = PREFIXES.map((prefix) => `${prefix}_ROOT_PASSWORD`);
   for (const name of [...passwords, ...secrets]) Reflect.deleteProperty(process.env, name);
-  return { flags, root, options, config, warnings };
+  return { flags, root, options, config, env, warnings };
 }
 
 /** A hint of the daemon, which is only text, names other commands for what this one sets with its own options. */
@@ -168,6 +187,48 @@ async function startServing(session: Session, client: Client, wanted: Wanted): P
   }
 }
 
+async function reloadFile(session: Session, client: Client, { flags, env }: Wanted): Promise<void> {
+  if (flags.config === undefined) return;
+  const path = pathOfFile(flags.config);
+  const found = path === undefined ? undefined : await stat(path).catch(ignoreFailure);
+  // A pipe that was read to its end would look like an empty file.
+  if (path === undefined || found?.isFile() === false) {
+    refuse('EINVAL', 'the configuration is not a regular file, so it cannot be read again');
+  }
+  const config = await readConfigFile(session, flags.config, env);
+  const warnings = await ensureConfig(session, client, config);
+  session.output.warnings(warnings);
+}
+
+/** The certificates and the file do not depend on each other. A failure of either is only a warning. */
+async function reload(session: Session, client: Client, wanted: Wanted): Promise<void> {
+  const failures = await client.request({ verb: 'server-reload' }).then(
+    ({ warnings }) => [...warnings],
+    (thrown: unknown) => [`the certificates were not loaded again: ${asOperatingError(thrown).message}`],
+  );
+  await reloadFile(session, client, wanted).catch((thrown: unknown) => {
+    failures.push(asOperatingError(thrown).message);
+  });
+  session.output.warnings(failures);
+  session.output.remark(
+    failures.length === 0 ? 'The reload is complete.' : 'The reload has failed. The server goes on.',
+  );
+}
+
+/** Runs `work` with the daemon, once there is one again after a restart or a crash. It gives up if the server ends. */
+async function withNextDaemon(
+  folders: Folders,
+  definition: PoolDefinition,
+  ending: AbortSignal,
+  work: (client: Client) => Promise<void>,
+): Promise<void> {
+  while (!ending.aborted) {
+    const client = await reachDaemon(folders, definition).catch(ignoreFailure);
+    if (client !== undefined) return closing(client, work);
+    await systemClock.sleep(DAEMON_POLL_MS);
+  }
+}
+
 export const server = command('server', 'create or open a pool in these directories, and serve S3 and the console', {
   takes: {
     '<DIR...>': 'one directory on each disk; /data{1...4} stands for four',
@@ -186,13 +247,15 @@ stay at later starts, apart from the addresses. --cert, --key and --plain-http
 apply to both. The ports open once the users and the buckets are in place.
 
 The server stays in the foreground, logs to standard output, scrubs every 30
-days, and stops on SIGTERM or Ctrl-C. Everything that must last is in the
-directories. If any of them holds a pool, an empty one is a missing disk.
+days, and stops on SIGTERM or Ctrl-C. On SIGHUP it loads its certificates again,
+and applies the file of --config as at a start. Everything that must last is in
+the directories. If any of them holds a pool, an empty one is a missing disk.
 
 Example:
   export OSTRAKA_ROOT_USER=admin OSTRAKA_ROOT_PASSWORD_FILE=/etc/s3.password
   ostraka server /mnt/{a,b,c} --listen :9000 --bucket backups`,
 }).action(async (session, given) => {
+  const reloads = new Reloads();
   const stopping = new AbortController();
   // The first process of a container gets no signal for which it has no handler.
   onStopSignal(() => stopping.abort());
@@ -251,7 +314,13 @@ Example:
       throw error;
     }
   }
-  if (launched !== undefined) await waitInForeground(launched);
+  if (launched === undefined) return;
+
+  session.output.isLog = true;
+  reloads.begin(() =>
+    withNextDaemon(folders, definition, stopping.signal, (client) => reload(session, client, wanted)),
+  );
+  await waitInForeground(launched).finally(() => stopping.abort());
 });
 
 export const serverHealth = command(

@@ -4,6 +4,7 @@ import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import type { Cancel } from '../../../base/async/clock.js';
+import { Mutex } from '../../../base/async/mutex.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import { asUtf8 } from '../../../base/values/text.js';
 import type { S3ServerOptions } from '../api/server.js';
@@ -11,6 +12,12 @@ import type { KeyPair } from '../api/shared-load.js';
 import { CERTIFICATE_BYTES_MAX, CERTIFICATE_CHECK_MS } from '../protocol/limits.js';
 
 type Paths = NonNullable<S3ServerOptions['tls']>;
+
+/** Loads a pair if its files have changed. Resolves with the problem if they cannot be used. */
+type Check = () => Promise<string | undefined>;
+
+/** The checks of the servers that this process runs. */
+const checks = new Set<Check>();
 
 async function readPem(path: string): Promise<Buffer> {
   try {
@@ -61,28 +68,41 @@ export function watchKeyPair(
   use: (pair: KeyPair) => void,
 ): Cancel {
   let current = first;
-  let reported = '';
+  let reported: string | undefined;
   let stopped = false;
-  const check = async (): Promise<void> => {
-    try {
-      const pair = await readPair(paths);
-      if (!stopped && !(pair.cert.equals(current.cert) && pair.key.equals(current.key))) {
-        validate(pair, paths);
-        current = pair;
-        use(current);
-        log('info', 'the S3 server has loaded a new certificate', { path: paths.cert });
-      }
-      reported = '';
-    } catch (error) {
-      const { message } = asOperatingError(error);
-      if (message !== reported) log('warn', `the S3 server keeps its old certificate: ${message}`);
-      reported = message;
-    }
-    if (!stopped) cancel = clock.after(CERTIFICATE_CHECK_MS, () => void check());
+  // A slow check must not bring back a pair that a later one has replaced.
+  const checking = new Mutex();
+  const loadIfChanged = async (): Promise<void> => {
+    const pair = await readPair(paths);
+    if (stopped || (pair.cert.equals(current.cert) && pair.key.equals(current.key))) return;
+    validate(pair, paths);
+    current = pair;
+    use(current);
+    log('info', 'the S3 server has loaded a new certificate', { path: paths.cert });
   };
-  let cancel = clock.after(CERTIFICATE_CHECK_MS, () => void check());
+  const check: Check = () =>
+    checking.enqueue(loadIfChanged).then(
+      () => undefined,
+      (error: unknown) => asOperatingError(error).message,
+    );
+  const poll = async (): Promise<void> => {
+    const problem = await check();
+    if (problem !== undefined && problem !== reported)
+      log('warn', `the S3 server keeps its old certificate: ${problem}`);
+    reported = problem;
+    if (!stopped) cancel = clock.after(CERTIFICATE_CHECK_MS, () => void poll());
+  };
+  let cancel = clock.after(CERTIFICATE_CHECK_MS, () => void poll());
+  checks.add(check);
   return () => {
     stopped = true;
+    checks.delete(check);
     cancel();
   };
+}
+
+/** Checks the files of all servers of this process now. Returns why some keep their old certificates. */
+export async function reloadKeyPairs(): Promise<string[]> {
+  const problems = await Promise.all([...checks].map((check) => check()));
+  return [...new Set(problems)].filter((problem) => problem !== undefined);
 }
