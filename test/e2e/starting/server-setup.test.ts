@@ -1,12 +1,13 @@
 /** Tests what `ostraka server` sets up before it is ready, and what its next start keeps. */
 import { HeadBucketCommand } from '@aws-sdk/client-s3';
 import { once } from 'node:events';
-import { mkdir, readdir, symlink, writeFile } from 'node:fs/promises';
-import { createServer, type AddressInfo } from 'node:net';
+import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { connect, createServer, type AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { parseAllDocuments } from 'yaml';
+import { parse, parseAllDocuments } from 'yaml';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
+import { packageRoot } from '../../../src/base/package-root.js';
 import { certificate } from '../../base/net/rig.js';
 import { codeBlocks } from '../../support/code-blocks.js';
 import { until } from '../../support/pool.js';
@@ -16,7 +17,7 @@ import { ROOT, TestServer } from './rig.js';
 interface Container {
   readonly args: string[];
   readonly env: { name: string; value: string }[];
-  readonly readinessProbe: { httpGet: { path: string } };
+  readonly readinessProbe: { tcpSocket?: { port: number } };
 }
 type Manifest = [
   { data: { 'ostraka.yaml': string } },
@@ -30,6 +31,23 @@ async function takePort(): Promise<{ listen: string; release: () => void }> {
   await once(holder, 'listening');
   return { listen: `127.0.0.77:${(holder.address() as AddressInfo).port}`, release: () => holder.close() };
 }
+
+/** Probes as the kubelet does for `tcpSocket`. */
+async function acceptsConnection({ hostname, port }: URL): Promise<boolean> {
+  const socket = connect(Number(port), hostname);
+  const isAccepted = await once(socket, 'connect').then(
+    () => true,
+    () => false,
+  );
+  socket.destroy();
+  return isAccepted;
+}
+
+t.test('every volume of compose.yaml gets a label for SELinux', async (t) => {
+  const text = await readFile(join(packageRoot, 'compose.yaml'), 'utf8');
+  const { services } = parse(text) as { services: { ostraka: { volumes: string[] } } };
+  for (const volume of services.ostraka.volumes) t.match(volume, /[:,]z$/);
+});
 
 t.test('the server of the Kubernetes guide is ready only with its keys and buckets', async (t) => {
   const server = await TestServer.create(t, { disks: 1 });
@@ -46,11 +64,8 @@ t.test('the server of the Kubernetes guide is ready only with its keys and bucke
   for (const { name, value } of env) server.env[name] = value;
   Object.assign(server.env, { OSTRAKA_ROOT_PASSWORD: '', OSTRAKA_LISTEN: listen });
   server.endpoint = `http://${listen}`;
-  const isReady = (): Promise<boolean> =>
-    fetch(server.endpoint + readinessProbe.httpGet.path).then(
-      ({ ok }) => ok,
-      () => false,
-    );
+  t.same(readinessProbe, { tcpSocket: { port: 9000 } }, 'the probe does not depend on the scheme');
+  const isReady = (): Promise<boolean> => acceptsConnection(new URL(server.endpoint));
 
   t.match(await server.ostraka(args), { code: 2, stderr: /ostraka.yaml:4: secret-file: .*does not exist/ });
   t.notOk((await readdir(pod)).includes('data1'), 'a mistake leaves no pool');
@@ -73,6 +88,17 @@ t.test('the server of the Kubernetes guide is ready only with its keys and bucke
   t.match(server.stderr, /key "shop-key".*revoked/);
   await server.ostraka(['restart', 'main']);
   await t.resolves(until('the next daemon opens the ports by itself', isReady, 120_000));
+  await server.stop();
+
+  const [patch = ''] = await codeBlocks('docs/start/kubernetes.md', 'HTTPS', 'yaml');
+  const forHttps = parse(patch.replaceAll(' /tls/', ` ${pod}/`)) as Pick<Container, 'env'>;
+  const { cert, key } = await certificate(pod, 'made');
+  await writeFile(join(pod, 'tls.crt'), cert);
+  await writeFile(join(pod, 'tls.key'), key);
+  for (const { name, value } of forHttps.env) server.env[name] = value;
+  await server.start(args.slice(1));
+  t.match(server.endpoint, /^https:/);
+  t.ok(await isReady(), 'the same probe succeeds with HTTPS');
 });
 
 t.test('HTTPS and the address outlast changes, failures and new machines', async (t) => {

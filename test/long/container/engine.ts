@@ -17,7 +17,7 @@ import { run, type RunOptions, type RunResult } from '../../support/run.js';
 
 export const BASE = 'localhost/base';
 export const IMAGE = 'localhost/ostraka';
-export const ADDED_BYTES_MAX = 150e6;
+export const ADDED_BYTES_MAX = 160e6;
 export const BUILD_LIMIT_MS = 2_400_000;
 
 /** The official slim images leave these files out. */

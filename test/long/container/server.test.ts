@@ -3,12 +3,13 @@
  * 64 MB of shared memory. A container is killed under load, and the next one gets nothing of it but the volumes.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { mkdir, readdir } from 'node:fs/promises';
+import { copyFile, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { GetObjectCommand, PutObjectCommand, DeleteObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
-import { until, type Teardown } from '../../support/pool.js';
+import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
+import { TestPool, until, type Teardown } from '../../support/pool.js';
 import type { RunResult } from '../../support/run.js';
 import type { Credentials } from '../../support/s3-pool.js';
 import { ADDED_BYTES_MAX, Engine, IMAGE, lacksEngine } from './engine.js';
@@ -356,6 +357,43 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
       }
     });
   });
+
+  await t.test('SIGHUP makes the first process reload', async (t) => {
+    const folder = engine.at('config');
+    await mkdir(folder, { mode: 0o755 });
+    await writeFile(`${folder}/ostraka.yaml`, 'buckets: { first: {} }', { mode: 0o644 });
+    const options = [`--volume=${folder}:/config:ro`, '--env=OSTRAKA_CONFIG=/config/ostraka.yaml'];
+    const server = new Server(t, engine, 'reload', named('reload', 1), options);
+    await server.start();
+    await writeFile(`${folder}/ostraka.yaml`, 'buckets: { first: {}, second: {} }');
+    await engine.podman(['kill', '--signal=HUP', server.name]);
+    await until('it has reloaded', async () => (await server.log()).includes('The reload is complete'), LIMIT_MS);
+    t.match((await server.exec('ostraka', 'bucket', 'list', 'main')).stdout, /^second /m);
+    t.equal(await server.end('TERM'), 0);
+  });
+
+  for (const uid of [1000, 54321]) {
+    await t.test(`uid ${uid} backs up over ssh`, { skip: lacksSshd }, async (t) => {
+      const vault = await TestPool.create(t, { name: 'tank', disks: 3 });
+      const sshd = await TestSshd.start(t, vault.env);
+      const folder = engine.at(`ssh${uid}`);
+      await mkdir(folder, { mode: 0o700 });
+      await copyFile(`${sshd.folder}/user`, `${folder}/id_ed25519`);
+      await copyFile(`${sshd.folder}/known_hosts`, `${folder}/known_hosts`);
+      await writeFile(`${folder}/config`, `Host vault\nHostName 127.0.0.1\nPort ${sshd.port}\nUser root\n`);
+      await engine.shell('chown -R "$1" "$2"', [String(uid), folder]);
+      const options = [`--user=${uid}:${uid}`, `--volume=${folder}:/ssh:ro,z`];
+      const server = new Server(t, engine, `ssh${uid}`, named(`ssh${uid}-`, 1), options);
+      await server.start();
+      await server.client().send(new PutObjectCommand({ Bucket: 'load', Key: 'bill', Body: 'paid' }));
+      await server.exec('ostraka', 'backup', 'add', 'main', 'vault', '--to', 'ssh://vault/tank/main');
+      await server.exec('ostraka', 'backup', 'run', 'main', 'vault');
+      t.equal(await server.end('TERM'), 0);
+      await vault.mount();
+      t.equal(await readFile(vault.at('main', 'load', 'bill'), 'utf8'), 'paid');
+      await vault.unmount();
+    });
+  }
 
   await t.test('one volume is forgotten at the first start', async (t) => {
     const volumes = { '/data1': engine.at('first'), '/data2': 'forgotten' };
