@@ -5,6 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import { Header } from 'tar/header';
 import type { Clock } from '../../../base/async/clock.js';
+import { crashOnBug } from '../../../base/errors.js';
 import { unreadableArchive } from './errors.js';
 import { EXTENDED_HEADER_BYTES_MAX, HEADER_STEP_BYTES } from './limits.js';
 
@@ -57,8 +58,9 @@ function decodeHeader(block: Buffer, records: Records): Header {
   try {
     // Without the whole path, a shortened one that ends with a slash would make a directory of a file.
     return new Header(block, 0, { ...(path !== undefined && { path }), ...(size !== undefined && { size }) });
-  } catch {
-    // The library throws a plain Error for a malformed number.
+  } catch (thrown) {
+    // The library throws a plain Error for a short block or a malformed number.
+    crashOnBug(thrown);
     throw unreadableArchive('it is not a tar file, or a header is damaged');
   }
 }

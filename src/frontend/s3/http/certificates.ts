@@ -87,8 +87,9 @@ export function watchKeyPair(
     );
   const poll = async (): Promise<void> => {
     const problem = await check();
-    if (problem !== undefined && problem !== reported)
+    if (problem !== undefined && problem !== reported) {
       log('warn', `the S3 server keeps its old certificate: ${problem}`);
+    }
     reported = problem;
     if (!stopped) cancel = clock.after(CERTIFICATE_CHECK_MS, () => void poll());
   };
