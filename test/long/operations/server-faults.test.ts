@@ -12,7 +12,7 @@ import { RESERVE_FILE } from '../../../src/data/disk/device/reserve-file.js';
 import { signIn, ROOT, TestServer } from '../../e2e/starting/rig.js';
 import { startWebhook } from '../../admin/monitoring/alerts/rig.js';
 import { lacking } from '../../support/place.js';
-import { until } from '../../support/pool.js';
+import { exists, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
 const MiB = 1024 ** 2;
@@ -50,6 +50,7 @@ t.test('a volume that another program has filled serves reads after a start', { 
   await writeFile(config, 'buckets: { data: { versioning: true } }');
   await server.start(words);
   await server.put('kept', 'content');
+  await until('the reserve has been made', () => exists(join(volume, 's3', RESERVE_FILE)), 120_000);
   await server.replaceMachine();
   // A running server would have given up its reserve, and a new container builds its working replica again.
   for (const name of [RESERVE_FILE, 'ostraka.state']) await rm(join(volume, 's3', name), { recursive: true });
