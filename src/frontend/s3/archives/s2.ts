@@ -1,7 +1,7 @@
 /**
  * Decodes the stream format of S2, which minio-go sends, and that of Snappy, which S2 extends and minio-java sends. npm
- * has no library for S2. Snappy's format_description.txt and framing_format.txt define the formats. S2 adds blocks of up
- * to 4 MiB, and a copy that repeats the previous offset.
+ * has no library for S2. Snappy's format_description.txt and framing_format.txt define the formats. S2 adds blocks of
+ * up to 4 MiB, and a copy that repeats the previous offset.
  */
 import { Buffer } from 'node:buffer';
 import { crc32c } from '../../../base/data/store-protocol.js';
