@@ -7,8 +7,8 @@ import t from 'tap';
 import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { certificate } from '../../base/net/rig.js';
 import { pidsOf } from '../../support/janitor.js';
-import { until } from '../../support/pool.js';
-import { kill } from '../../support/run.js';
+import { mainProgram, until } from '../../support/pool.js';
+import { kill, run } from '../../support/run.js';
 import { TestServer } from './rig.js';
 
 const LIMIT_MS = 120_000;
@@ -136,4 +136,34 @@ t.test('a file that can be read only once', async (t) => {
   await reload(server);
   t.match(server.stderr, /warning: .*cannot be read again/);
   t.equal(await server.stop(), 0);
+});
+
+t.test('a reload with a refused entry applies the others, and does not claim success', async (t) => {
+  const server = await TestServer.create(t, { disks: 1 });
+  const file = join(server.place.root, 'ostraka.yaml');
+  await writeFile(file, 'buckets: { data: {} }');
+  await server.start([...server.place.disks, '--config', file]);
+  await writeFile(file, 'buckets: { data: { quota: { bytes: much } }, more: {} }');
+  await reload(server);
+  t.match(server.stdout, 'The reload has failed');
+  t.same(await bucketNames(server), ['data', 'more']);
+  t.equal(await server.stop(), 0);
+});
+
+/** Runs a command on a terminal that closes once the server is ready, then stops it, and prints its exit code. */
+const ON_CLOSING_TERMINAL = `
+import os, pty, signal, sys, time
+pid, terminal = pty.fork()
+if pid == 0: os.execv(sys.argv[1], sys.argv[1:])
+seen = b""
+while b"doctor" not in seen: seen += os.read(terminal, 4096)
+os.close(terminal)
+os.kill(pid, signal.SIGTERM)
+print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))`;
+
+t.test('a server whose terminal has closed stops cleanly', async (t) => {
+  const server = await TestServer.create(t, { disks: 1 });
+  const words = ['-c', ON_CLOSING_TERMINAL, process.execPath, mainProgram, 'server', ...server.place.disks];
+  const { stdout } = await run('/usr/bin/python3', words, { env: server.env, limitMs: LIMIT_MS });
+  t.equal(stdout.trim(), '0');
 });

@@ -5,6 +5,7 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { statSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,7 +18,8 @@ import { run, type RunOptions, type RunResult } from '../../support/run.js';
 
 export const BASE = 'localhost/base';
 export const IMAGE = 'localhost/ostraka';
-export const ADDED_BYTES_MAX = 160e6;
+/** The image has this machine's Node, whose size depends on its version. */
+export const ADDED_BYTES_MAX = statSync(process.execPath).size + 62e6;
 export const BUILD_LIMIT_MS = 2_400_000;
 
 /** The official slim images leave these files out. */

@@ -2,7 +2,6 @@
  * `ostraka server`: creates or opens a pool, and serves S3 and the console in the foreground. It may be the first
  * process of a container.
  */
-import { stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { checkOperator } from '../../../admin/access/operator-account.js';
 import { ROOT_USER } from '../../../admin/accounts/names.js';
@@ -27,7 +26,6 @@ import { foldersOfPool } from '../../../pool/config/state-on-disks.js';
 import { checkBucketName } from '../../../engine/objects/bucket-store.js';
 import { launchDaemon, SERVE, type Launched } from '../../../pool/process/launch.js';
 import { onStopSignal } from '../../../pool/process/stop-signals.js';
-import { pathOfFile } from '../../input/saved-file.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { command, type Session } from '../../shared/command.js';
@@ -37,6 +35,7 @@ import { waitInForeground } from '../mounting/foreground.js';
 import { checkMount } from '../mounting/mount.js';
 import { ignoredVariables } from './ignored-variables.js';
 import { Reloads } from './reloads.js';
+import { applyAgain, applyAtStart, readServerFile } from './server-file.js';
 import { SERVER_FLAGS, serverOptionsOf, withVariables, type ServerFlags } from './server-flags.js';
 import { expandDirectories, serverPool } from './server-pool.js';
 
@@ -89,16 +88,6 @@ async function readRoot(session: Session, used: string[]): Promise<Root> {
   return { user, password };
 }
 
-async function readConfigFile(
-  { output }: Session,
-  file: string | undefined,
-  env: NodeJS.ProcessEnv,
-): Promise<Config | undefined> {
-  if (file === undefined) return undefined;
-  const { readConfig } = await import('../apply/config-file.js');
-  return readConfig(output, file, env);
-}
-
 /** Makes all checks that need no pool, and removes the variables with secrets, so that the daemon does not get them. */
 async function takeWanted(session: Session, given: ServerFlags): Promise<Wanted> {
   const { flags, warnings } = withVariables(given, process.env);
@@ -111,7 +100,7 @@ async function takeWanted(session: Session, given: ServerFlags): Promise<Wanted>
   for (const name of flags.bucket ?? []) checkBucketName(name);
   if (flags.name !== undefined) checkPoolName(flags.name);
   const env = { ...process.env };
-  const config = await readConfigFile(session, flags.config, env);
+  const config = flags.config === undefined ? undefined : await readServerFile(session.output, flags.config, env);
 
   const secrets = config?.variables ?? [];
   warnings.push(...ignoredVariables(process.env, [...used, ...secrets]));
@@ -139,28 +128,12 @@ async function ensureBucket(client: Client, name: string): Promise<void> {
   });
 }
 
-/** Returns warnings. */
-async function ensureConfig({ output }: Session, client: Client, config: Config | undefined): Promise<string[]> {
-  if (config === undefined) return [];
-  const { applyConfig } = await import('../apply/apply-config.js');
-  const { report, error, stopsServer } = await applyConfig(output, client, config, { atStart: true });
-  const { warnings } = report;
-  if (error === undefined) return warnings;
-  if (!stopsServer) return [...warnings, `not all of the file was applied: ${error.message}.`];
-  output.warnings(warnings);
-  return refuse(
-    error.code,
-    `not all of the file was applied: ${error.message}`,
-    'Remove the cause, or start with the previous file.',
-  );
-}
-
 /** The ports open last, so that every probe of them also vouches for the users and the buckets. */
 async function startServing(session: Session, client: Client, wanted: Wanted): Promise<void> {
   const { output } = session;
   const { root, options, config, flags } = wanted;
   const started = await client.request({ verb: 'server-start', ...root, options });
-  const ofConfig = await ensureConfig(session, client, config);
+  const ofConfig = config === undefined ? [] : await applyAtStart(output, client, config);
   for (const name of flags.bucket ?? []) await ensureBucket(client, name);
   await client.request({ verb: 'server-listen' }).catch((thrown: unknown) => {
     const { code, message, path, hint } = asOperatingError(thrown);
@@ -189,28 +162,17 @@ async function startServing(session: Session, client: Client, wanted: Wanted): P
   }
 }
 
-async function reloadFile(session: Session, client: Client, { flags, env }: Wanted): Promise<void> {
-  if (flags.config === undefined) return;
-  const path = pathOfFile(flags.config);
-  const found = path === undefined ? undefined : await stat(path).catch(ignoreFailure);
-  // A pipe that was read to its end would look like an empty file.
-  if (path === undefined || found?.isFile() === false) {
-    refuse('EINVAL', 'the configuration is not a regular file, so it cannot be read again');
-  }
-  const config = await readConfigFile(session, flags.config, env);
-  const warnings = await ensureConfig(session, client, config);
-  session.output.warnings(warnings);
-}
-
 /** The certificates and the file do not depend on each other. A failure of either is only a warning. */
-async function reload(session: Session, client: Client, wanted: Wanted): Promise<void> {
+async function reload(session: Session, client: Client, { flags, env }: Wanted): Promise<void> {
   const failures = await client.request({ verb: 'server-reload' }).then(
     ({ warnings }) => [...warnings],
     (thrown: unknown) => [`the certificates were not loaded again: ${asOperatingError(thrown).message}`],
   );
-  await reloadFile(session, client, wanted).catch((thrown: unknown) => {
+  try {
+    if (flags.config !== undefined) await applyAgain(session.output, client, flags.config, env);
+  } catch (thrown) {
     failures.push(asOperatingError(thrown).message);
-  });
+  }
   session.output.warnings(failures);
   session.output.remark(
     failures.length === 0 ? 'The reload is complete.' : 'The reload has failed. The server goes on.',
