@@ -80,7 +80,7 @@ t.test('the file', async (t) => {
   await reload(server);
   t.same(await bucketNames(server), ['data', 'more'], 'the secret variable of the start still counts');
 
-  await writeFile(file, `${WITH_SHOP}  never: { owner: shop }\n  wrong: { colour: red }\n`);
+  await writeFile(file, `${WITH_SHOP}  never: { owner: shop }\ncolour: red\n`);
   await reload(server);
   t.match(server.stderr, /ostraka.yaml:7: .*colour[^]*warning: .*mistake/);
   t.same(await bucketNames(server), ['data', 'more']);
