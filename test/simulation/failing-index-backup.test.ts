@@ -44,6 +44,23 @@ for (const failing of [[4], [4, 1]]) {
   });
 }
 
+await t.test('a disk that is too full for a backup does not keep the pool from freeing space', async (t) => {
+  const { world, pool } = await createWorld();
+  const image = Buffer.from(world.random.bytes(IMAGE_BLOCKS * BLOCK_BYTES));
+  await world.within(writeFile(pool, 'image', image), HOUR_MS, 'the first write');
+  await world.within(pool.backups.take(), HOUR_MS, 'the backup');
+  world.medium(4).failNext('write', 'ENOSPC', Infinity, 'snapshots/');
+  await world.within(overwrite(world, pool, 4 * MiB), HOUR_MS, 'the overwrites');
+  const { namespace } = pool;
+  await world.within(
+    namespace.repacker.repackAll(async () => undefined),
+    HOUR_MS,
+    'the repack',
+  );
+  t.equal(namespace.space.releaseFailure(), undefined);
+  t.equal(await world.within(namespace.kept.any(), HOUR_MS, 'the lookup'), false, 'the old blobs are released');
+});
+
 await t.test('a write that waits for a release gets its error, and works once the disks do', async (t) => {
   const { world, pool } = await createWorld();
   const image = Buffer.from(world.random.bytes(IMAGE_BLOCKS * BLOCK_BYTES));

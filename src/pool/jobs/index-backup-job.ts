@@ -286,11 +286,12 @@ export class BackupJobs {
   }
 
   /**
-   * Writes a backup, and repeats it at once on the other disks if a failing disk has cost it a copy. Each repetition
-   * leaves out at least one more disk.
+   * Writes a backup, and repeats it at once on the other disks if a failing or full disk has cost it a copy. A full disk
+   * may gain space only through this backup (I18). Each repetition leaves out at least one more disk.
    */
   async #writeOnWorkingDisks(newCounted: () => Counted, urgent: boolean): Promise<BackupResult> {
     const failed = new Set<Disk>();
+    this.#refusal = undefined;
     this.#diskFault = undefined;
     for (;;) {
       const failedBefore = failed.size;
@@ -307,11 +308,10 @@ export class BackupJobs {
     }
   }
 
-  /** @param failed the disks to leave out; it gains those that fail for another reason than space */
+  /** @param failed the disks to leave out; it gains those that fail */
   async #write(counted: Counted, urgent: boolean, failed: Set<Disk>): Promise<BackupResult> {
     const { index, kept, diskSet, clock, log } = this.#options;
     const { view, stamp, unpackedBytes } = await kept.viewForBackup();
-    this.#refusal = undefined;
     try {
       const about = aboutView(view, diskSet, clock);
       const { seconds } = clock.now();
@@ -326,16 +326,14 @@ export class BackupJobs {
         pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)),
         onFailure: (disk, error) => {
           this.#refusal = error;
-          if (error.code !== 'ENOSPC') {
-            failed.add(disk);
-            this.#diskFault = error;
-          }
+          failed.add(disk);
+          if (error.code !== 'ENOSPC') this.#diskFault = error;
           log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
         },
       });
       if (disks.length <= diskSet.membership.m) {
         // A disk that has just died no longer counts among those that could have a copy.
-        if (failed.size > 0) await diskSet.probeNow();
+        if (this.#diskFault !== undefined) await diskSet.probeNow();
         log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
       }
       if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);
