@@ -157,7 +157,7 @@ export class Space {
 
   /**
    * Accounts for a record that begins (positive `bytes`) or ceases (negative) to wait for its place. Concurrent
-   * rebuilds would otherwise all count on the last room before the headroom.
+   * rebuilds would otherwise all count on the same room, and overrun the headroom or the room of the index backup.
    */
   claim(disk: DiskNumber, bytes: number): void {
     this.#claimedBytes.set(disk, (this.#claimedBytes.get(disk) ?? 0) + bytes);
@@ -199,10 +199,10 @@ export class Space {
       const sparesSegment = reserve >= REPACK_RESERVE_LEFT && this.#segmentsOn(member.number)?.punchesHoles === false;
       const reserveLeft = sparesSegment ? Math.min(1, reserve + SEGMENT_RESERVE_SHARE) : reserve;
       let freeBytes = known.freeBytes - this.#unusedBytes(known, reserveLeft);
-      if (headroomShare !== undefined) {
-        freeBytes -= Math.ceil(known.totalBytes * headroomShare);
-        freeBytes -= this.#claimedBytes.get(member.number) ?? 0;
-      }
+      if (headroomShare !== undefined) freeBytes -= Math.ceil(known.totalBytes * headroomShare);
+      // The namespace admits the blobs of users before they get here, and counts those that are under way.
+      const isAdmitted = reserve === 1 && headroomShare === undefined;
+      if (!isAdmitted) freeBytes -= this.#claimedBytes.get(member.number) ?? 0;
       if (freeBytes >= bytes) candidates.push({ disk: member.number, zone: member.zone, freeBytes });
     }
     return candidates;
