@@ -2,6 +2,7 @@
 import { must } from '../../../src/base/assert.js';
 import { isDirectory } from '../../../src/engine/namespace/api/modes.js';
 import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
+import { ESCAPED_KEYS_DIRECTORY, unescapeKey } from '../../../src/engine/objects/keys.js';
 import { KeyReader } from '../../../src/metadata/index/kv/keys.js';
 import { decodeBucket } from '../../../src/metadata/index/schema/bucket-rows.js';
 import { changedInode, hasName, ROOT_INO } from '../../../src/metadata/index/schema/inode-row.js';
@@ -30,20 +31,32 @@ function unlink(tree: Tree, ino: Ino): void {
   else tree.set(ino, { ...file, row: changedInode(file.row, { links: file.row.links - 1 }) });
 }
 
+function removeName(tree: Tree, directory: Ino | undefined, name: string): void {
+  const parent = tree.get(directory ?? 0);
+  const ino = parent?.entries.get(name);
+  if (parent === undefined || ino === undefined) return;
+  const { size, links } = parent.row;
+  const isSubdirectory = isDirectory(must(tree.get(ino), 'it has a name').row.mode);
+  const row = changedInode(parent.row, { size: size - 1, links: links - Number(isSubdirectory) });
+  const entries = new Map([...parent.entries].filter(([other]) => other !== name));
+  tree.set(row.ino, { ...parent, row, entries });
+  unlink(tree, ino);
+}
+
+/** Removes a bucket's escaped keys at or below a path. The clients' keys are short enough for one name each. */
+function removeEscapedKeys(tree: Tree, bucket: Ino | undefined, path: readonly string[]): void {
+  const directory = tree.get(bucket ?? 0)?.entries.get(ESCAPED_KEYS_DIRECTORY);
+  for (const name of tree.get(directory ?? 0)?.entries.keys() ?? []) {
+    if (`${unescapeKey(name)}/`.startsWith(`${path.join('/')}/`)) removeName(tree, directory, name);
+  }
+}
+
 export function withoutPath(model: SnapshotModel, path: readonly string[]): SnapshotModel {
   const tree = new Map(model.tree);
   const above: (Ino | undefined)[] = [ROOT_INO];
-  for (const name of path) above.push(tree.get(above.at(-1) ?? 0)?.entries.get(name));
-  const ino = above.pop();
-  const parent = tree.get(above.at(-1) ?? 0);
-  if (ino !== undefined && parent !== undefined) {
-    const { size, links } = parent.row;
-    const isSubdirectory = isDirectory(must(tree.get(ino), 'it has a name').row.mode);
-    const row = changedInode(parent.row, { size: size - 1, links: links - Number(isSubdirectory) });
-    const entries = new Map([...parent.entries].filter(([name]) => name !== path.at(-1)));
-    tree.set(row.ino, { ...parent, row, entries });
-    unlink(tree, ino);
-  }
+  for (const name of path.slice(0, -1)) above.push(tree.get(above.at(-1) ?? 0)?.entries.get(name));
+  for (const [depth, directory] of above.entries()) removeEscapedKeys(tree, directory, path.slice(depth));
+  removeName(tree, above.at(-1), must(path.at(-1), 'the root is not purged'));
   const isPurgedVersion = (text: string): boolean => {
     if (rowOf(text).key[0] !== TABLES.version) return false;
     const { bucket, key } = decodeVersion(rowOf(text));
