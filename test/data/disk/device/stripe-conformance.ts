@@ -165,7 +165,8 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   const endings: string[] = [];
   const held = new Set<ShardRecord>();
   const hedged: Promise<void>[] = [];
-  // Hedge once all disks that are not held have read. Each disk serves its requests in order.
+  // Hedge once all disks that are not held have answered a probe. The fetch's own reads may still be under way then,
+  // so a fetch whose failures are compared has no spare record that could overtake them.
   const hedging = (hedge: () => void): (() => void) => {
     const probes = records
       .filter((record) => !held.has(record))
@@ -177,7 +178,7 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   };
   const release = await hold(slow.file);
   held.add(slow);
-  const late = await io.fetch(geometry, records, 0, out, hedging);
+  const late = await io.fetch(geometry, records.slice(0, geometry.k + 1), 0, out, hedging);
   t.match(late, [{ shard: 0, error: { code: 'ETIME' } }]);
   t.equal(late.length, 1);
   t.ok(out.equals(data), 'made of the others');
@@ -210,7 +211,7 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
     'what comes late is not written to memory that was released',
   );
   t.same(slow.file.disk.health, before, 'late is no error');
-  t.same(await io.fetch(geometry, records, 0, out, hedging), [], 'in time again');
+  t.same(await io.fetch(geometry, records.slice(0, geometry.k), 0, out, hedging), [], 'in time again');
   t.ok(out.equals(data));
   await Promise.all(hedged);
 }
