@@ -190,7 +190,8 @@ export class Pair {
   /** Compares the newest point with a description, by default that of the source. */
   async hasCopy(t: Test, wanted?: ReadonlyMap<string, string>): Promise<void> {
     const into = this.target instanceof TestSshd ? COPY : `restored${this.#restores}`;
-    if (into !== COPY) t.match(await this.restore(into), { code: 0 });
+    // A restore takes a point that is far smaller than an earlier one only on request.
+    if (into !== COPY) t.match(await this.restore(into, '--at', 'latest'), { code: 0 });
     t.same(
       differences(wanted ?? (await describeTree(this.source.mountpoint)), await describeTree(this.other.at(into))),
       [],
