@@ -5810,11 +5810,13 @@ export interface Operations {
       next: string | null;
     };
   };
-  /** Disable or enable an access key. */
+  /** Disable or enable an access key, or give it to another user. */
   'key-set': {
     request: {
       id: string;
-      disabled: boolean;
+      disabled?: boolean;
+      /** The key keeps its secret, its expiry and its policy. */
+      user?: string;
     };
     answer: {
       access_key: string;

@@ -157,28 +157,30 @@ export class ManagedEntries {
   /** Equal records give equal results. */
   async export(): Promise<ExportedEntries> {
     const record = await this.read();
-    const entries = record.entries().map(([id, entry]) => [id, v.parse(settledSchema, entry)] as const);
+    const ofSubjects = record.entries().filter(([id]) => !id.startsWith('released/'));
+    const entries = ofSubjects.map(([id, entry]) => [id, v.parse(settledSchema, entry)] as const);
     return entries.sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
   /**
    * Adds the entries of another pool, so that this one knows what was revoked there. The pool's own entries stay.
    *
-   * A pool that is restored also takes over what the files managed, unless it manages other entries itself. Otherwise
-   * a file of this pool would prune the other pool's accounts (I17).
+   * A pool that is restored also takes over what the files managed, unless its own files have nothing in common with
+   * those. A file of this pool would then prune another pool's accounts (I17).
    * @param source the id of the sending pool
    */
   import(sent: ExportedEntries, source: string, isRestore: boolean): Promise<void> {
     return this.edit(async (record) => {
       const sentIds = new Set(sent.map(([id]) => id));
       const absent = record.entries().filter(([id]) => !sentIds.has(id));
-      const takesOver = isRestore && absent.every(([, { file }]) => file === undefined);
+      const own = record.entries().filter(([id, { file }]) => file !== undefined && !isPoolWide(id));
+      const takesOver = isRestore && (own.length === 0 || own.some(([id]) => sentIds.has(id)));
       for (const [id, entry] of absent) {
         if (entry.source === source) record.set(id);
       }
       for (const [id, entry] of sent) {
-        const own = record.get(id);
-        if (own !== undefined && own.source !== source) continue;
+        const present = record.get(id);
+        if (present !== undefined && present.source !== source) continue;
         if (takesOver) record.set(id, entry);
         else if (!isPoolWide(id)) record.set(id, { ...entry, file: undefined, source });
       }

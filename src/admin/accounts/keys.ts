@@ -4,6 +4,7 @@ import { systemRandom } from '../../base/async/clock.js';
 import { sha256Of } from '../../base/crypto/sha256.js';
 import { looksLikeNumber } from '../../base/data/ids.js';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
+import { refuse } from '../../base/errors.js';
 import { keyWithId, userNamed } from '../../engine/objects/accounts/references.js';
 import type { AccessKey, AccountEdit } from '../../engine/namespace/api/accounts.js';
 import { operation, type Parsed } from '../api/operation.js';
@@ -63,11 +64,16 @@ function rotateKey(edit: AccountEdit, id: string, graceSeconds: number, expires:
   return { ...rotation, warnings: [warning] };
 }
 
-/** The key is made again, so that the temporary credentials from its old secret end too. */
-export function replaceSecret(edit: AccountEdit, id: string, secret: string): void {
-  const { user, expiresSeconds, policy, disabled } = edit.deleteKey(id);
-  edit.addKey({ id, secret, user, expiresSeconds, policy });
+/** The key is made again, so that the temporary credentials from its old secret or user end too. */
+function recreateKey(edit: AccountEdit, id: string, change: Partial<Pick<AccessKey, 'secret' | 'user'>>): void {
+  const { secret, user, expiresSeconds, policy, disabled, unopened } = edit.deleteKey(id);
+  if (unopened !== undefined && change.secret === undefined) refuse('ENOKEY', 'the secret of the key is lost');
+  edit.addKey({ id, secret, user, expiresSeconds, policy, ...change });
   edit.changeKey(id, { disabled });
+}
+
+export function replaceSecret(edit: AccountEdit, id: string, secret: string): void {
+  recreateKey(edit, id, { secret });
 }
 
 const expires = about('When the new key expires, in seconds since 1970.', v.optional(integer(0, SECONDS_MAX)));
@@ -104,12 +110,28 @@ export const keyOperations = [
   }),
   operation({
     name: 'key-set',
-    summary: 'Disable or enable an access key',
+    summary: 'Disable or enable an access key, or give it to another user',
     ...changing,
-    request: { id: text, disabled: flag },
+    request: {
+      id: text,
+      disabled: v.optional(flag),
+      user: about('The key keeps its secret, its expiry and its policy.', v.optional(text)),
+    },
     answer: keyReportSchema,
-    audit: { answer: ['access_key', 'user'], as: ({ disabled }) => (disabled ? 'key-disable' : 'key-enable') },
-    run: ({ store }, { id, disabled }) => store.accounts.edit((edit) => report(edit, edit.changeKey(id, { disabled }))),
+    audit: {
+      answer: ['access_key', 'user'],
+      as({ disabled, user }) {
+        if (user !== undefined) return 'key-move';
+        return disabled === true ? 'key-disable' : 'key-enable';
+      },
+    },
+    run: ({ store }, { id, disabled, user }) =>
+      store.accounts.edit((edit) => {
+        if ((disabled ?? user) === undefined) refuse('EINVAL', 'the request needs "disabled" or "user"');
+        if (user !== undefined) recreateKey(edit, id, { user });
+        if (disabled !== undefined) edit.changeKey(id, { disabled });
+        return report(edit, keyWithId(edit, id));
+      }),
   }),
   operation({
     name: 'key-secret',

@@ -22,16 +22,27 @@ import type { ApplyRequest } from './requests.js';
 export const DEFAULT_POLICY = 'own-buckets';
 
 /** The fields that hold a whole list, with the fields of their items. */
-export const LIST_ITEMS: Readonly<Partial<Record<string, 'policy' | 'group'>>> = {
+export const LIST_ITEMS: Readonly<Partial<Record<string, 'policy' | 'group' | 'rule'>>> = {
   policies: 'policy',
   groups: 'group',
+  rules: 'rule',
 };
 
-const keySchema = v.nullable(v.object({ user: text, secret: v.optional(text) }));
+/** A key of the file has no secret if it is to keep the one that it has. */
+const keySchema = v.nullable(v.object({ secret: v.optional(text) }));
 export type KeyValue = v.InferOutput<typeof keySchema>;
 
-export const storedKey = (name: string, { pool }: Pick<PlanView, 'pool'>): KeyValue =>
-  v.parse(keySchema, pool.values.get({ kind: 'key', name, field: EXISTS }) ?? null);
+export function keyOwner(name: string, { pool }: Pick<PlanView, 'pool'>): string | undefined {
+  return v.parse(v.optional(text), pool.values.get({ kind: 'key', name, field: 'user' }));
+}
+
+export function listUserKeys(user: string, view: Pick<PlanView, 'pool'>): string[] {
+  return view.pool.values.names('key').filter((name) => keyOwner(name, view) === user);
+}
+
+export function listOwnedBuckets(user: string, { pool: { values } }: Pick<PlanView, 'pool'>): string[] {
+  return values.names('bucket').filter((name) => values.get({ kind: 'bucket', name, field: 'owner' }) === user);
+}
 
 export function wantedItems(subject: Subject, list: string, view: Pick<PlanView, 'wanted'>): string[] {
   return v.parse(texts, view.wanted(sibling(subject, list)) ?? []);
@@ -58,8 +69,7 @@ function workingKeys(user: string, view: PlanView): string[] {
   const { values, expiredKeys } = view.pool;
   if (values.get({ kind: 'user', name: user, field: 'disabled' }) === true) return [];
   const isEnabled = (name: string): boolean => values.get({ kind: 'key', name, field: 'disabled' }) !== true;
-  const own = values.names('key').filter((name) => storedKey(name, view)?.user === user);
-  return own.filter((name) => isEnabled(name) && !expiredKeys.has(name));
+  return listUserKeys(user, view).filter((name) => isEnabled(name) && !expiredKeys.has(name));
 }
 
 /** Returns words such as `the policy "read-write", the group "staff"`. */
@@ -71,7 +81,7 @@ function describeAccess(user: string, { pool: { values } }: PlanView): string {
 }
 
 /** A list records which items the file has. Its changes are those of the items. */
-const listField = defineField({
+export const listField = defineField({
   schema: v.nullable(texts),
   initial: () => null,
   rank: () => 7,
@@ -177,18 +187,25 @@ function createUser(entry: EntryName, view: PlanView): EntryChange {
   };
 }
 
+function refusalToDeleteUser(name: string, view: PlanView): string | false {
+  const buckets = listOwnedBuckets(name, view);
+  if (buckets.length > 0) {
+    const owned = `${buckets.length === 1 ? 'the bucket' : 'the buckets'} ${quoteNames(buckets)}`;
+    return `it owns ${owned}. Choose another owner with "ostraka bucket set --owner"`;
+  }
+  const wanted = listUserKeys(name, view).find((key) => view.wanted({ kind: 'key', name: key, field: EXISTS }));
+  return wanted !== undefined && `it still has the key "${wanted}", which the file gives to another user`;
+}
+
+/** A user who cannot be deleted is disabled, so the refusal leaves nobody with access. */
 function deleteUser({ name }: EntryName, view: PlanView): EntryChange {
-  const { values } = view.pool;
-  const owned = values
-    .names('bucket')
-    .filter((bucket) => values.get({ kind: 'bucket', name: bucket, field: 'owner' }) === name);
-  const keys = values.names('key').filter((key) => storedKey(key, view)?.user === name);
-  const buckets = `${owned.length === 1 ? 'the bucket' : 'the buckets'} ${quoteNames(owned)}`;
+  const keys = listUserKeys(name, view);
+  const refusal = refusalToDeleteUser(name, view);
   return {
     action: keys.length === 0 ? 'delete' : `delete with ${plural(keys.length, 'other key')}`,
     requests: [{ verb: 'user-delete', name }],
-    restricts: workingKeys(name, view).length > 0,
-    refusal: owned.length > 0 && `it owns ${buckets}. Choose another owner with "ostraka bucket set --owner"`,
+    restricts: refusal === false && workingKeys(name, view).length > 0,
+    refusal,
     implies: keys.map((key) => [{ kind: 'key', name: key, field: EXISTS }, null]),
   };
 }
@@ -246,33 +263,22 @@ export const userFields = {
 
 function changeKey(entry: EntryName, wanted: KeyValue, view: PlanView): EntryChange {
   const { name: id } = entry;
-  const deletion = { action: 'delete', requests: [{ verb: 'key-delete', id }], restricts: true } as const;
-  if (wanted === null) return deletion;
+  if (wanted === null) return { action: 'delete', requests: [{ verb: 'key-delete', id }], restricts: true };
 
-  const { user, secret } = wanted;
-  const stored = storedKey(id, view);
-  const common = { grants: true, needs: [{ kind: 'user', name: user }] } as const;
-  if (stored === null) {
-    return {
-      ...common,
-      action: `create for the user "${user}"`,
-      requests: [{ verb: 'key-create', user, accessKey: id, secretKey: secret }],
-      refusal: secret === undefined && 'a new key needs either secret-file or secret-env',
-    };
-  }
-  if (stored.user === user) {
+  const { secret } = wanted;
+  if (view.pool.values.get(entry)) {
     const requests = [{ verb: 'key-secret', id, secretKey: secret ?? '' }] as const;
-    return { ...common, action: 'replace the secret', requests, restricts: true };
+    return { action: 'replace the secret', requests, grants: true, restricts: true };
   }
-  // The key of the earlier user is a left-over.
-  const mayMove = view.mode.prune && view.wasApplied(entry) && secret !== undefined;
+  const owner = sibling(entry, 'user');
+  const user = v.parse(text, view.wanted(owner) ?? '');
   return {
-    ...deletion,
-    ...common,
-    action: `take it from the user "${stored.user}"`,
-    restricts: mayMove,
-    refusal: !mayMove && `it belongs to the user "${stored.user}"`,
-    reaches: { value: null },
+    action: `create for the user "${user}"`,
+    requests: [{ verb: 'key-create', user, accessKey: id, secretKey: secret }],
+    grants: true,
+    needs: [{ kind: 'user', name: user }],
+    covers: [owner],
+    refusal: secret === undefined && 'a new key needs either secret-file or secret-env',
   };
 }
 
@@ -282,9 +288,25 @@ export const keyFields = {
     initial: () => null,
     change: changeKey,
     effect({ name }, view) {
-      const user = storedKey(name, view)?.user ?? '';
+      const user = keyOwner(name, view) ?? '';
       if (!workingKeys(user, view).includes(name)) return 'It does not work.';
       return `It still signs in as the user "${user}", who has ${describeAccess(user, view)}.`;
+    },
+  }),
+  user: defineField({
+    schema: text,
+    initial: () => '',
+    rank: () => 1,
+    change(entry, user, view) {
+      const isOwn = view.wasApplied(entry);
+      return {
+        action: `give it to the user "${user}"`,
+        requests: [{ verb: 'key-set', id: entry.name, user }],
+        grants: true,
+        restricts: isOwn && user !== '',
+        needs: [{ kind: 'user', name: user }],
+        refusal: !isOwn && `it belongs to the user "${keyOwner(entry.name, view)}"`,
+      };
     },
   }),
   disabled: disabledField,

@@ -1,6 +1,14 @@
 /** Lists the entries that a run examines, with the value that each is to get, in a safe order. */
 import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js';
-import { DEFAULT_POLICY, LIST_ITEMS, storedKey, wantedItems, type KeyValue } from './account-fields.js';
+import {
+  DEFAULT_POLICY,
+  keyOwner,
+  LIST_ITEMS,
+  listOwnedBuckets,
+  listUserKeys,
+  wantedItems,
+  type KeyValue,
+} from './account-fields.js';
 import {
   entryId,
   EXISTS,
@@ -26,7 +34,7 @@ export interface AgendaItem extends EntryName {
    */
   readonly origin: 'file' | 'list' | 'record';
   readonly value: unknown;
-  readonly line?: number;
+  readonly line?: number | undefined;
 }
 
 /** A subject that has left the file is removed after those that may refer to it. */
@@ -42,6 +50,8 @@ export function recordedEntries(record: ManagedRecord, { partition }: ApplyMode)
 }
 
 export class Agenda implements PlanView {
+  /** False also if a mistake may be the reason why the file seems to lack something. */
+  readonly isPruning: boolean;
   readonly #items = new Map<string, AgendaItem>();
   readonly #mistaken: ReadonlySet<string>;
 
@@ -52,10 +62,24 @@ export class Agenda implements PlanView {
     readonly mode: ApplyMode,
   ) {
     this.#mistaken = new Set(file.mistakes.map(subjectId));
-    for (const entry of file.entries) this.#addFromFile(entry);
+    this.isPruning = mode.prune && file.mistakes.every(({ isInSecret }) => isInSecret);
+    const foreignKeys = new Set(file.entries.filter((entry) => this.#claimsForeignKey(entry)).map(subjectId));
+    for (const entry of file.entries) {
+      if (!foreignKeys.has(subjectId(entry)) || entry.field === 'user') this.#addFromFile(entry);
+    }
     for (const entry of file.entries) this.#addSurplus(entry);
     for (const [entry, managed] of recordedEntries(record, mode)) this.#addLeftOver(entry, managed);
-    for (const entry of file.entries) this.#addDefaultPolicy(entry);
+    for (const item of [...this.#items.values()]) {
+      if (item.kind !== 'user' || item.field !== EXISTS) continue;
+      if (item.origin === 'file') this.#addDefaultPolicy(item);
+      else this.#disableLeaver(item);
+    }
+  }
+
+  /** Such a claim is refused, so the file must not change the key, or come to manage it. */
+  #claimsForeignKey(entry: FileEntry): boolean {
+    const owner = entry.kind === 'key' && entry.field === 'user' ? keyOwner(entry.name, this) : undefined;
+    return owner !== undefined && owner !== entry.value && !this.wasApplied(entry);
   }
 
   #add(item: AgendaItem): void {
@@ -63,58 +87,76 @@ export class Agenda implements PlanView {
   }
 
   #addFromFile(entry: FileEntry): void {
-    if (entry.kind !== 'key' || entry.field !== EXISTS) {
-      this.#add({ ...entry, origin: 'file' });
-      return;
-    }
-    // A key without a secret keeps the one that it has.
-    const { user = '', secret = storedKey(entry.name, this)?.secret } = (entry.value as KeyValue) ?? {};
-    this.#add({ ...entry, origin: 'file', value: { user, secret } });
+    const keepsSecret =
+      entry.kind === 'key' && entry.field === EXISTS && (entry.value as KeyValue)?.secret === undefined;
+    const value = keepsSecret ? (this.pool.values.get(entry) ?? entry.value) : entry.value;
+    this.#add({ ...entry, origin: 'file', value });
   }
 
   #addSurplus(list: FileEntry): void {
     const field = LIST_ITEMS[list.field];
     if (field === undefined) return;
-    const present = this.pool.values.items(list, field);
-    if (field === 'policy' && !isPresent(sibling(list, EXISTS), this.pool)) present.push(DEFAULT_POLICY);
-    for (const item of present) {
-      this.#add({ ...sibling(list, field, item), origin: 'list', value: false, line: list.line });
+    for (const item of this.pool.values.items(list, field)) {
+      const entry = sibling(list, field, item);
+      if (field !== 'rule') {
+        this.#add({ ...entry, origin: 'list', value: false, line: list.line });
+      } else if (this.history(entry).file === undefined && !this.hasMistake(list)) {
+        // Only pruning removes a rule that the file does not name.
+        this.#add({ ...entry, origin: 'record', value: null });
+      }
     }
   }
 
-  /** A mistake may be the reason why the file seems to lack an entry, so its subject has no left-overs. */
   #addLeftOver(entry: EntryName, { file }: ManagedEntry): void {
     if (file !== this.file.name || this.hasMistake(entry)) return;
-    const user = entry.kind === 'key' ? storedKey(entry.name, this)?.user : undefined;
-    if (user !== undefined && this.hasMistake({ kind: 'user', name: user })) return;
     this.#add({ ...entry, origin: 'record', value: fieldFor(entry).initial(entry, this.pool) });
   }
 
-  /** Only a new user gets the default policy, or one whose policies and groups are pruned. */
-  #addDefaultPolicy(user: FileEntry): void {
-    if (user.kind !== 'user' || user.field !== EXISTS || this.hasMistake(user)) return;
-    const namesPolicies = this.#items.get(entryId(sibling(user, 'policies')))?.origin === 'file';
-    if (namesPolicies || wantedItems(user, 'groups', this).length > 0) return;
-
+  /**
+   * The pool gives the default policy to a new user without policies and groups. Pruning gives it to a user whose
+   * lists have both left the file, as a new pool would, but not at a start.
+   */
+  #addDefaultPolicy(user: AgendaItem): void {
+    if (this.hasMistake(user)) return;
     const entry = sibling(user, 'policy', DEFAULT_POLICY);
+    const isNew = !isPresent(user, this.pool);
+    const names = (list: string): boolean => this.get(sibling(user, list))?.origin === 'file';
+    if (names('policies') || (this.mode.prune && names('groups'))) {
+      if (isNew) this.#add({ ...entry, origin: 'list', value: false, line: user.line });
+      return;
+    }
+    if (wantedItems(user, 'groups', this).length > 0) return;
+
     const hadAccess = this.record.entriesOfSubject(subjectId(user)).some(([id, { file }]) => {
       const field = parseEntryId(id)?.field ?? '';
-      return file === this.file.name && ['policies', 'policy', 'group'].includes(field);
+      return file === this.file.name && ['policies', 'groups', 'policy', 'group'].includes(field);
     });
     this.#items.delete(entryId(entry));
-    if (!isPresent(user, this.pool) || (this.mode.prune && hadAccess)) {
+    if (isNew || (this.isPruning && !this.mode.atStart && hadAccess)) {
       this.#add({ ...entry, origin: 'file', value: true, line: user.line });
     }
+  }
+
+  /** A user who owns a bucket may have to stay, and must then lose its access all the same. */
+  #disableLeaver(user: AgendaItem): void {
+    const staysForGood =
+      fieldFor(user).keeps?.(user, this) || this.isSharedWithOtherFile(user, listUserKeys(user.name, this));
+    if (staysForGood || !this.prunes(user) || listOwnedBuckets(user.name, this).length === 0) return;
+    const entry = sibling(user, 'disabled');
+    this.#items.set(entryId(entry), { ...entry, origin: 'file', value: true });
   }
 
   get(entry: EntryName): AgendaItem | undefined {
     return this.#items.get(entryId(entry));
   }
 
-  /** A start prunes only what its own file has had. */
+  history(entry: EntryName): ManagedEntry {
+    return this.record.get(entryId(entry)) ?? {};
+  }
+
+  /** A start prunes what its own file has had. */
   prunes(entry: EntryName): boolean {
-    const { prune, atStart } = this.mode;
-    return prune && (!atStart || this.record.get(entryId(entry))?.started !== undefined);
+    return this.isPruning && (!this.mode.atStart || this.history(entry).started !== undefined);
   }
 
   wanted(entry: EntryName): unknown {
@@ -123,7 +165,13 @@ export class Agenda implements PlanView {
   }
 
   wasApplied(entry: EntryName): boolean {
-    return this.record.get(entryId(entry))?.applied !== undefined;
+    return this.history(entry).applied !== undefined;
+  }
+
+  isSharedWithOtherFile(subject: Subject, keys: readonly string[]): boolean {
+    const subjects = [subject, ...keys.map((name): Subject => ({ kind: 'key', name }))];
+    const entries = subjects.flatMap((each) => this.record.entriesOfSubject(subjectId(each)));
+    return entries.some(([, { file = this.file.name }]) => file !== this.file.name);
   }
 
   hasMistake(subject: Subject): boolean {

@@ -43,6 +43,8 @@ const subjectMistakeSchema = v.object({
   restricts: flag,
   /** The subject's other entries do not depend on the lines. */
   isIsolated: flag,
+  /** The lines are understood, but name a secret that cannot be used. */
+  isInSecret: flag,
 });
 export type SubjectMistake = Infer<typeof subjectMistakeSchema>;
 

@@ -10,7 +10,7 @@ import { userOperations } from '../accounts/users.js';
 import type { Host, Origin } from '../api/host.js';
 import { fieldsOf } from '../monitoring/audit/filter.js';
 import { parseEntryId, type ApplyMode, type EntryName } from './entries.js';
-import type { EntryChange } from './field.js';
+import { onlyRestricts, type EntryChange } from './field.js';
 import { isKnownField, isPoolWide, storedForm } from './fields.js';
 import { readPoolState } from './pool-state.js';
 import type { ApplySender } from './requests.js';
@@ -46,14 +46,13 @@ export function poolExecutor(host: Host, send: ApplySender, record: ManagedRecor
     if (host.cluster !== undefined) await host.pool.index.durable();
   };
 
-  return async (entry, { requests, restricts, grants }, intents) => {
+  return async (entry, change, intents) => {
     const partition = isPoolWide(entry) && mode.partition !== 'all' ? mode.partition : undefined;
-    const isRevocation = restricts === true && grants !== true;
     const warnings: string[] = [];
     try {
       // A revocation must not wait for a record that cannot be written. The run reports that failure at its end.
-      await recordIntents(intents).catch(isRevocation ? ignoreFailure : undefined);
-      for (const request of requests) {
+      await recordIntents(intents).catch(onlyRestricts(change) ? ignoreFailure : undefined);
+      for (const request of change.requests) {
         const answer = await send(request, partition);
         warnings.push(...warningsIn(answer));
       }

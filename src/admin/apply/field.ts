@@ -24,7 +24,7 @@ export interface EntryChange {
   readonly requests: readonly ApplyRequest[];
   /** The change may give somebody access, remove a protection, or let the pool delete data. */
   readonly grants?: boolean;
-  /** The change may take access away. */
+  /** The change may take access away, or keep the pool from deleting data. */
   readonly restricts?: boolean;
   /** The other subjects that must exist. */
   readonly needs?: readonly Subject[];
@@ -35,8 +35,6 @@ export interface EntryChange {
   readonly covers?: readonly EntryName[];
   /** The values that other entries get as a consequence. */
   readonly implies?: readonly (readonly [EntryName, unknown])[];
-  /** The value that the entry has afterwards, if a second step must follow. */
-  readonly reaches?: { readonly value: unknown };
 }
 
 export interface EntryField<Value = unknown> {
@@ -59,6 +57,8 @@ export interface EntryField<Value = unknown> {
 export const defineField = <Value>(field: EntryField<Value>): EntryField => field;
 
 export const switchField = { schema: v.boolean(), initial: () => false } as const;
+
+export const onlyRestricts = ({ grants, restricts }: EntryChange): boolean => restricts === true && grants !== true;
 
 export const quoteNames = (names: readonly string[]): string => names.map((name) => `"${name}"`).join(', ');
 

@@ -46,7 +46,9 @@ export function recordedForm(entry: EntryName, value: unknown): string {
   const json = canonicalJson(field.meaning === undefined || value === MIXED ? value : field.meaning(value));
   const hasSecret = entry.kind === 'key' && entry.field === EXISTS && value !== null;
   if (!hasSecret && json.length <= RECORDED_CHARACTERS_MAX) return json;
-  return `#${sha256Of(json).toString('base64url').slice(0, DIGEST_CHARACTERS)}`;
+  return `#${sha256Of(hasSecret ? entry.name + json : json)
+    .toString('base64url')
+    .slice(0, DIGEST_CHARACTERS)}`;
 }
 
 export function initialForm(entry: EntryName, pool: PoolState): string {

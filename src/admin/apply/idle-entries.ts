@@ -1,5 +1,5 @@
 /** Finds the keys and the lifecycle rules of a file that have no effect, although the file does not say so. */
-import { storedKey } from './account-fields.js';
+import { keyOwner } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
 import { describeSubject, EXISTS, sibling, type EntryName, type Finding } from './entries.js';
 import { isPresent } from './fields.js';
@@ -19,7 +19,7 @@ function reasonOfIdleness(item: AgendaItem, agenda: Agenda): string | undefined 
   if (kind !== 'key' || field !== EXISTS) return undefined;
   if (agenda.pool.expiredKeys.has(name)) return 'it has expired.';
   if (staysDisabled(sibling(item, 'disabled'), agenda)) return 'it stays disabled.';
-  const user = { kind: 'user', name: storedKey(name, agenda)?.user ?? '', field: 'disabled' } as const;
+  const user = { kind: 'user', name: keyOwner(name, agenda) ?? '', field: 'disabled' } as const;
   return staysDisabled(user, agenda) ? 'its user stays disabled.' : undefined;
 }
 

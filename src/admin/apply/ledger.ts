@@ -2,16 +2,7 @@
 import type { ManagedEntry, ManagedRecord } from '../../pool/managed-entries.js';
 import { PAST_SECRETS_MAX } from '../limits.js';
 import { recordedEntries, type Agenda, type AgendaItem } from './agenda.js';
-import {
-  entryId,
-  EXISTS,
-  outlivesSubject,
-  parseEntryId,
-  sibling,
-  subjectId,
-  type EntryName,
-  type Subject,
-} from './entries.js';
+import { entryId, EXISTS, outlivesSubject, parseEntryId, sibling, subjectId } from './entries.js';
 import { initialForm, isCredential, recordedForm } from './fields.js';
 
 export class Ledger {
@@ -21,17 +12,13 @@ export class Ledger {
     private readonly file: string,
   ) {}
 
-  #get(entry: EntryName): ManagedEntry {
-    return this.record.get(entryId(entry)) ?? {};
-  }
-
   /** Returns what is known of an entry's past. A list stands for the items that it does not have. */
   history(item: AgendaItem): ManagedEntry {
-    const own = this.#get(item);
+    const own = this.agenda.history(item);
     if (item.origin !== 'list') return own;
 
     const name = sibling(item, item.field === 'policy' ? 'policies' : 'groups');
-    const list = this.#get(name);
+    const list = this.agenda.history(name);
     const wantedList = recordedForm(name, this.agenda.wanted(name));
     const absent = recordedForm(item, false);
     const applied = own.applied ?? (list.applied === undefined ? undefined : absent);
@@ -41,7 +28,7 @@ export class Ledger {
 
   /** Returns the record of an entry once the pool has this value for it. */
   afterChange(item: AgendaItem, form: string): ManagedEntry {
-    const { applied, past = [] } = this.#get(item);
+    const { applied, past = [] } = this.agenda.history(item);
     if (item.origin !== 'file') return this.#released(item, form);
 
     const replacesSecret = item.kind === 'key' && isCredential(item) && applied !== initialForm(item, this.agenda.pool);
@@ -51,13 +38,13 @@ export class Ledger {
   }
 
   #started(item: AgendaItem): string | undefined {
-    if (!this.agenda.mode.atStart) return this.#get(item).started ?? undefined;
+    if (!this.agenda.mode.atStart) return this.agenda.history(item).started ?? undefined;
     return item.origin === 'file' ? recordedForm(item, item.value) : undefined;
   }
 
   /** A tombstone stays for a credential, and for an entry that the server's file still has. */
   #released(item: AgendaItem, removedForm?: string): ManagedEntry {
-    const { applied, past } = this.#get(item);
+    const { applied, past } = this.agenda.history(item);
     const started = this.#started(item);
     return isCredential(item) ? { applied: removedForm ?? applied, past, started } : { started };
   }
@@ -70,7 +57,7 @@ export class Ledger {
   /** Records that the pool keeps another value than that of the file. */
   noteSkipped(item: AgendaItem): void {
     if (item.origin !== 'file') return;
-    const { applied, past } = this.#get(item);
+    const { applied, past } = this.agenda.history(item);
     this.record.set(entryId(item), { file: this.file, applied, past, started: this.#started(item) });
   }
 
@@ -86,12 +73,6 @@ export class Ledger {
       if (entry === undefined || entry.field === EXISTS || outlivesSubject(entry)) continue;
       this.record.set(id, this.agenda.mode.atStart ? {} : { started });
     }
-  }
-
-  isSharedWithOtherFile(subject: Subject, keys: readonly string[]): boolean {
-    const subjects = [subject, ...keys.map((name): Subject => ({ kind: 'key', name }))];
-    const entries = subjects.flatMap((each) => this.record.entriesOfSubject(subjectId(each)));
-    return entries.some(([, { file = this.file }]) => file !== this.file);
   }
 
   /** Records, at a start, which entries the server's file no longer has. */

@@ -4,7 +4,7 @@
  */
 import { OperatingError } from '../../base/errors.js';
 import type { ManagedEntry } from '../../pool/managed-entries.js';
-import { LIST_ITEMS, storedKey, type KeyValue } from './account-fields.js';
+import { LIST_ITEMS, type KeyValue } from './account-fields.js';
 import type { Agenda, AgendaItem } from './agenda.js';
 import {
   describeSubject,
@@ -17,9 +17,10 @@ import {
   type Finding,
   type Subject,
 } from './entries.js';
-import type { EntryChange } from './field.js';
-import { fieldFor, initialForm, isCredential, isPresent, parentEntry, recordedForm, storedForm } from './fields.js';
+import { onlyRestricts, type EntryChange } from './field.js';
+import { fieldFor, isCredential, isPresent, parentEntry, recordedForm, storedForm } from './fields.js';
 import type { Ledger } from './ledger.js';
+import { judgeLeftOver } from './left-overs.js';
 
 export interface PlannedStep {
   readonly item: AgendaItem;
@@ -29,6 +30,7 @@ export interface PlannedStep {
 
 const REVOKED = 'It was revoked, so change it in the file or remove it there.';
 const DRIFTED = 'The pool was changed by other means, which only "ostraka apply" overrides.';
+const OVERRIDDEN = 'Another version of the file was applied since, which only "ostraka apply" overrides.';
 
 /** Turns an error into sentences. */
 function describeError({ message, hint }: OperatingError): string {
@@ -132,7 +134,8 @@ export class Planner {
     }
     if (!isRevoked && this.#mayChange(step, history, wanted)) return step;
 
-    this.#tell('skipped', { ...step, state: 'drifted' }, { reason: isRevoked ? REVOKED : DRIFTED });
+    const cause = hasDrifted ? DRIFTED : OVERRIDDEN;
+    this.#tell('skipped', { ...step, state: 'drifted' }, { reason: isRevoked ? REVOKED : cause });
     if (!isRevoked && history.applied !== wanted) this.unapplied.add(describeSubject(item));
     ledger.noteSkipped(item);
     return undefined;
@@ -149,8 +152,7 @@ export class Planner {
   #mayChange({ item, change, state }: PlannedStep, { applied, started }: ManagedEntry, wanted: string): boolean {
     if (!this.agenda.mode.atStart) return true;
     // If another file has set the value, going back to the server's file must still close what that one has opened.
-    const onlyRestricts = change.restricts === true && change.grants !== true;
-    if (state !== 'drifted') return started !== wanted || onlyRestricts;
+    if (state !== 'drifted') return started !== wanted || onlyRestricts(change);
     if (started === wanted) return false;
     const hasFileChanged = started === null || applied !== wanted;
     // A secret that the key has never had revives nothing.
@@ -159,47 +161,16 @@ export class Planner {
 
   #decideLeftOver(item: AgendaItem): PlannedStep | undefined {
     const { agenda, ledger } = this;
-    const { applied } = ledger.history(item);
-    const initial = initialForm(item, agenda.pool);
-    const stored = storedForm(item, agenda.pool);
-    if (stored === initial || (applied ?? initial) === initial) {
-      ledger.release(item);
-      return undefined;
-    }
+    const verdict = judgeLeftOver(item, this.#parent(item), agenda);
+    if (verdict.outcome === 'gone' || verdict.outcome === 'kept') ledger.release(item);
+    if (!('change' in verdict)) return undefined;
 
-    const field = fieldFor(item);
-    const change = field.change(item, item.value, agenda);
-    const step = { item, change, state: 'left-over' } as const;
-    const effect = field.effect?.(item, agenda);
-    // The fields of a subject that has left the file matter only as far as they give access or delete data.
-    const parent = this.#parent(item);
-    const parentOrigin = parent && (agenda.get(parent)?.origin ?? 'none');
-    const isOrphan = parentOrigin !== undefined && parentOrigin !== 'file';
-    if (isOrphan && change.restricts !== true && item.field !== 'rule') {
-      const isParentManaged = parent !== undefined && ledger.history({ ...item, ...parent }).file !== undefined;
-      if (agenda.prunes(item) && !isParentManaged) ledger.release(item);
-      return undefined;
-    }
-
-    const wouldRevive = agenda.mode.atStart && applied !== stored && change.grants === true;
-    if (!agenda.prunes(item) || wouldRevive) {
-      this.#tell('left-over', step, { reason: effect });
-      return undefined;
-    }
-
-    const losesDeny = isOrphan && change.grants === true && `It may deny access too. ${effect ?? ''}`;
-    const reason = field.keeps?.(item, agenda) || this.#reasonToShare(item) || losesDeny;
-    if (reason === false) return step;
-    this.#tell('kept', step, { reason });
-    ledger.release(item);
+    const step = { item, change: verdict.change, state: 'left-over' } as const;
+    if (verdict.outcome === 'pruned') return step;
+    this.#tell(verdict.outcome === 'kept' ? 'kept' : 'left-over', step, { reason: verdict.reason });
+    const isManaged = agenda.history(item).file !== undefined;
+    if (agenda.mode.prune && isManaged) this.unapplied.add(describeSubject(item));
     return undefined;
-  }
-
-  #reasonToShare(item: AgendaItem): string | false {
-    if (item.field !== EXISTS) return false;
-    const allKeys = item.kind === 'user' ? this.agenda.pool.values.names('key') : [];
-    const keys = allKeys.filter((name) => storedKey(name, this.agenda)?.user === item.name);
-    return this.ledger.isSharedWithOtherFile(item, keys) && 'Another file manages a part of it.';
   }
 
   /** Reports why a step cannot be carried out, if so. A failure holds up only what would be unsafe without it (I16). */
@@ -237,15 +208,14 @@ export class Planner {
   results({ item, change }: PlannedStep): [AgendaItem, unknown][] {
     const covered = (change.covers ?? []).flatMap((entry) => this.agenda.get(entry) ?? []);
     const others = covered.filter((each) => each !== item).map((each): [AgendaItem, unknown] => [each, each.value]);
-    return [[item, change.reaches === undefined ? item.value : change.reaches.value], ...others];
+    return [[item, item.value], ...others];
   }
 
   /** Takes note that a step was carried out. @param warnings those of its operations */
   succeed(step: PlannedStep, warnings: readonly string[]): void {
     const { item, change } = step;
     const { values } = this.agenda.pool;
-    const isDeletion = item.field === EXISTS && (step.state === 'left-over' || change.reaches !== undefined);
-    if (isDeletion) values.deleteSubject(item);
+    if (item.field === EXISTS && step.state === 'left-over') values.deleteSubject(item);
     for (const [entry, value] of change.implies ?? []) values.set(entry, value);
     for (const [entry, value] of this.results(step)) {
       values.set(entry, value);

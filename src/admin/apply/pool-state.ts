@@ -127,7 +127,8 @@ function readAccounts(accounts: AccountView, values: EntryValues): void {
     for (const item of user.groups) values.set(sibling(subject, 'group', item), true);
   }
   for (const { id: name, user, secret, disabled } of accounts.accessKeys()) {
-    values.set({ kind: 'key', name, field: EXISTS }, { user, secret });
+    values.set({ kind: 'key', name, field: EXISTS }, { secret });
+    values.set({ kind: 'key', name, field: 'user' }, user);
     values.set({ kind: 'key', name, field: 'disabled' }, disabled);
   }
 }

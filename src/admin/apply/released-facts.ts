@@ -1,6 +1,7 @@
 /**
  * Takes over the record of release 0.5, so that what was revoked under it stays revoked. That record has only digests
- * (released-record.ts), so an entry is looked up when a file names it, and then leaves the old record.
+ * (released-record.ts), so an entry is looked up when a file first names it. The old record stays as it is, because
+ * that release may still use it.
  */
 import { sha256Of } from '../../base/crypto/sha256.js';
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
@@ -16,6 +17,7 @@ import { ruleMeaning } from './rule-fields.js';
 
 /** The recorded form of a value that was applied, and that neither the file nor the pool has. */
 const UNKNOWN_VALUE = '#';
+const RELEASE = '0.5';
 
 const digest = (...parts: unknown[]): string =>
   sha256Of(JSON.stringify(parts)).toString('base64url').slice(0, FACT_HALF_CHARACTERS);
@@ -54,18 +56,18 @@ function releasedFacts(entry: AgendaItem, value: unknown, agenda: Agenda): strin
   });
 }
 
-/** Adds to the record in memory what the old one knows of the entries. Resolves with the topics that it has used. */
+/** Adds to the record in memory what the old one knows of the entries. */
 export async function adoptReleasedFacts(
   pool: Pool,
   items: readonly AgendaItem[],
   agenda: Agenda,
   record: ManagedRecord,
-): Promise<Set<string>> {
+): Promise<void> {
   const stored = await readFacts(pool);
   const facts = new Set(stored);
   const topics = new Set([...facts].map(topicOf));
-  const adopted = new Set<string>();
-  if (stored?.length === 0) return adopted;
+  if (stored?.length === 0) return;
+  const marked = new Set(record.entries().map(([id]) => id));
 
   for (const item of items.filter(({ origin }) => origin !== 'record')) {
     const id = entryId(item);
@@ -78,8 +80,10 @@ export async function adoptReleasedFacts(
 
     const wantedFacts = releasedFacts(item, item.value, agenda);
     const topic = topicOf(wantedFacts[0] ?? '');
-    if (!topics.has(topic)) continue;
-    adopted.add(topic);
+    // The mark keeps the old record from speaking again after the entry has left the new one.
+    const mark = `released/${topic}`;
+    if (!topics.has(topic) || marked.has(mark)) continue;
+    record.set(mark, { source: RELEASE });
     if (own !== undefined) {
       if (isCredential(item) && own.applied !== wanted) record.set(id, { ...own, past: [...(own.past ?? []), wanted] });
     } else if (wantedFacts.some((fact) => facts.has(fact))) {
@@ -90,5 +94,4 @@ export async function adoptReleasedFacts(
       record.set(id, { applied: isApplied ? storedForm(item, agenda.pool) : UNKNOWN_VALUE });
     }
   }
-  return adopted;
 }

@@ -50,17 +50,6 @@ async function storeFacts(
   await index.durable();
 }
 
-export function dropTopics(pool: Pool, topics: ReadonlySet<string>): Promise<void> {
-  return changing.enqueue(async () => {
-    const before = (await readFacts(pool)) ?? [];
-    const kept = before.filter((each) => !topics.has(topicOf(each)));
-    const row = kept.length === 0 ? undefined : encodeSetting(await pool.secrets.seal(kept.join(' ')));
-    await pool.index.transact((tx) =>
-      row === undefined ? tx.delete(appliedFactsKey()) : tx.put(appliedFactsKey(), row),
-    );
-  });
-}
-
 export const applyRecordOperation = operation({
   name: 'apply-record',
   summary: 'Look up or record the digests that "ostraka apply" of release 0.5 keeps',

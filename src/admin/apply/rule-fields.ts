@@ -3,7 +3,8 @@ import * as v from 'valibot';
 import { plural } from '../../base/plural.js';
 import { filterOf, ruleSchema, type Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import { RULES_MAX } from '../../frontend/s3/lifecycle/limits.js';
-import { sibling, type EntryName } from './entries.js';
+import { listField } from './account-fields.js';
+import { canonicalJson, sibling, type EntryName } from './entries.js';
 import { defineField, switchField, type EntryChange, type PlanView } from './field.js';
 import type { ApplyRequest } from './requests.js';
 
@@ -46,6 +47,21 @@ function lostRestraints(rule: Rule, before: Rule | null): string {
   return lost.join(' and ');
 }
 
+/** Returns true if a rule differs from the earlier one only in that it deletes later. */
+function onlyDelays(rule: Rule, before: Rule): boolean {
+  const ages = ({ Expiration, NoncurrentVersionExpiration }: Rule): number[] => [
+    Expiration?.Days ?? 0,
+    NoncurrentVersionExpiration?.NoncurrentDays ?? 0,
+  ];
+  const shape = ({ Expiration: expiry, NoncurrentVersionExpiration: older, ...rest }: Rule): string =>
+    canonicalJson([
+      ruleMeaning(rest),
+      expiry && { ...expiry, Days: expiry.Days !== undefined },
+      older && { ...older, NoncurrentDays: older.NoncurrentDays !== undefined },
+    ]);
+  return shape(rule) === shape(before) && ages(rule).every((days, at) => days >= (ages(before)[at] ?? 0));
+}
+
 function refusalOfRule(entry: EntryName, rule: Rule, { pool }: PlanView): string | undefined {
   const moves = [...(rule.Transitions ?? []), ...(rule.NoncurrentVersionTransitions ?? [])];
   const unknown = moves.find(({ StorageClass }) => !pool.classes.includes(StorageClass));
@@ -59,20 +75,19 @@ function changeRule(entry: EntryName, rule: Rule | null, view: PlanView): EntryC
   const status = sibling(entry, 'rule disabled', id);
   if (rule === null) {
     const requests = [{ verb: 'lifecycle-set', bucket, remove: id }] as const;
-    return { action: `remove the lifecycle rule "${id}"`, requests, implies: [[status, false]] };
+    return { action: `remove the lifecycle rule "${id}"`, requests, restricts: true, implies: [[status, false]] };
   }
 
   const before = storedRule(entry, view);
   const isDisabled = before === null ? view.wanted(status) : view.pool.values.get(status);
   const lost = lostRestraints(rule, before);
-  // To an operator who prunes, a field that the file omits is a left-over.
-  const mayLose = view.mode.prune && !view.mode.atStart;
   const loss = `the rule would lose its ${lost}. If you mean that, set it to none and add another`;
   return {
     action: `set the lifecycle rule "${id}"`,
     requests: storeRule(entry, rule, isDisabled === true),
-    grants: true,
-    refusal: refusalOfRule(entry, rule, view) ?? (lost !== '' && !mayLose && loss),
+    ...(before !== null && onlyDelays(rule, before) ? { restricts: true } : { grants: true }),
+    // To an operator who prunes, a field that the file omits is a left-over.
+    refusal: refusalOfRule(entry, rule, view) ?? (lost !== '' && !view.mode.prune && loss),
     warning: lost !== '' && `the rule "${id}" loses its ${lost}, and so deletes more`,
     covers: before === null && isDisabled !== undefined ? [status] : [],
   };
@@ -94,6 +109,7 @@ function describeDeletions(rule: Rule): string {
 }
 
 export const ruleFields = {
+  rules: listField,
   rule: defineField<Rule | null>({
     schema,
     initial: () => null,
@@ -115,6 +131,7 @@ export const ruleFields = {
         action: `${isDisabled ? 'disable' : 'enable'} the lifecycle rule "${entry.item}"`,
         requests: rule === null ? [] : storeRule(entry, rule, isDisabled),
         grants: !isDisabled,
+        restricts: isDisabled,
       };
     },
   }),

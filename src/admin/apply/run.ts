@@ -12,7 +12,6 @@ import { Ledger } from './ledger.js';
 import { Planner, type PlannedStep } from './planner.js';
 import { readPoolState } from './pool-state.js';
 import { adoptReleasedFacts } from './released-facts.js';
-import { dropTopics } from './released-record.js';
 import { senderFor, type ApplySender } from './requests.js';
 
 export interface ApplyObserver {
@@ -72,7 +71,7 @@ class ApplyPass {
     const agenda = await this.#readAgenda(record);
     const items = agenda.sorted();
     this.#assumeApplied(items, record);
-    const adoptedTopics = await adoptReleasedFacts(host.pool, items, agenda, record);
+    await adoptReleasedFacts(host.pool, items, agenda, record);
 
     const ledger = new Ledger(record, agenda, file.name);
     const planner = new Planner(agenda, ledger, file.mistakes, (finding) => observer.report(finding));
@@ -84,16 +83,13 @@ class ApplyPass {
     try {
       for (const item of items) {
         observer.checkWanted();
-        let step = planner.decide(item);
-        while (step !== undefined) {
-          const isDone = await takeStep(step, { planner, ledger, record, agenda, execute });
-          step = isDone && step.change.reaches !== undefined ? planner.decide(item) : undefined;
-        }
+        const step = planner.decide(item);
+        if (step !== undefined) await takeStep(step, { planner, ledger, record, agenda, execute });
         observer.progress.examined++;
         await host.clock.yield();
       }
     } finally {
-      if (!mode.dryRun) await this.#save(record, adoptedTopics);
+      if (!mode.dryRun) await this.#save(record);
     }
 
     observer.progress.unchanged = planner.unchanged;
@@ -101,11 +97,10 @@ class ApplyPass {
     return planner;
   }
 
-  async #save(record: ManagedRecord, adoptedTopics: ReadonlySet<string>): Promise<void> {
+  async #save(record: ManagedRecord): Promise<void> {
     const { pool } = this.host;
     try {
       await record.save();
-      if (adoptedTopics.size > 0) await dropTopics(pool, adoptedTopics);
       if (pool.index.writable) await pool.index.durable();
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
@@ -127,11 +122,7 @@ interface StepContext {
   readonly execute: StepExecutor;
 }
 
-/** Resolves with false if the step has failed. */
-async function takeStep(
-  step: PlannedStep,
-  { planner, ledger, record, agenda, execute }: StepContext,
-): Promise<boolean> {
+async function takeStep(step: PlannedStep, { planner, ledger, record, agenda, execute }: StepContext): Promise<void> {
   const { item, change } = step;
   if (item.field === EXISTS && !isPresent(item, agenda.pool)) ledger.forgetFields(item);
   const intents = planner.results(step).map(([entry, result]) => {
@@ -144,11 +135,10 @@ async function takeStep(
     warnings = await execute(item, change, new Map(intents));
   } catch (thrown) {
     planner.fail(step, asOperatingError(thrown));
-    return false;
+    return;
   }
   for (const [id, { entry }] of intents) record.set(id, entry);
   planner.succeed(step, warnings);
-  return true;
 }
 
 function describeProblem(unapplied: ReadonlySet<string>): string {

@@ -25,6 +25,7 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'key-create': OF_USER,
   'key-rotate': { 'key-create': [] },
   'key-secret': { 'key-create': [] },
+  'key-set': { 'key-create': ['user'] },
   'group-create': { ...OF_POLICIES, 'group-add': ['users'] },
   'role-create': OF_POLICIES,
   'role-set': { 'policy-attach': ['policies', 'trustUsers', 'trustGroups', 'trustPolicy'] },

@@ -150,7 +150,7 @@ class History {
     }
 
     const fresh = await SimulatedServer.create();
-    assert.deepEqual(failures(await fresh.apply(await contents(file))), []);
+    assert.deepEqual(failures(await fresh.apply(await contents(file), { prune: true })), []);
     const expected = await describePool(fresh);
     const actual = await describePool(this.server);
     for (const path of new Set([...expected.keys(), ...actual.keys()])) {

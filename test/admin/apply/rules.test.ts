@@ -86,7 +86,7 @@ await t.test('a file prunes only its own entries, and a start only those that it
   await apply('users: { ann: {}, bob: {}, eve: {} }');
   t.same(await apply('users: { ann: {}, bob: {} }', { ...START, ...PRUNE }), [
     'left-over user "eve": delete',
-    'left-over user "eve": detach the policy "own-buckets"',
+    'changed user "eve": detach the policy "own-buckets"',
   ]);
   t.same((await apply('users: { eve: {} }', { ...START, ...PRUNE })).sort(), [
     'changed user "bob": delete',
@@ -149,11 +149,93 @@ buckets: { data: { lifecycle: { cold: { transition: '9d:NOWHERE' }, old: { expir
   t.match(await run(text, START), { stopsServer: false, findings: { length: 4 } }, 'the next start completes it');
 });
 
-await t.test('nothing is pruned from a subject that has a mistake', async (t) => {
+await t.test('a mistake may hide a subject, so nothing is pruned, unless only a secret is unusable', async (t) => {
   const { apply } = await scene();
-  await apply(SHOP);
-  t.same(await apply(SHOP.replace('keys', 'kyes').replace('policies', 'polices'), PRUNE), []);
-  t.same(await apply(SHOP.replace('S0', 'UNSET'), PRUNE), []);
+  const text = 'users:\n  ann: { keys: { ann-key: { secret-env: S0 } } }\n  bob:\n    uid: 7\n  eve: {}';
+  await apply(text);
+  const slipped = await apply(text.replace('  eve', '    eve'), PRUNE);
+  t.match(slipped, { length: 2, 0: 'left-over user "eve": delete' });
+  t.same(await apply(text.replace('S0', 'UNSET').replace('  eve: {}', ''), PRUNE), ['changed user "eve": delete']);
+});
+
+await t.test('a key follows a renamed user in one step, and stays as revoked as it was', async (t) => {
+  const { server, apply } = await scene();
+  const file = (user: string): string =>
+    `users: { ${user}: { keys: { paused: { secret-env: S0 }, deleted: { secret-env: S1 } } } }`;
+  await apply(file('old'), START);
+  await server.request({ verb: 'key-set', id: 'paused', disabled: true });
+  await server.request({ verb: 'key-delete', id: 'deleted' });
+  t.same(await apply(file('new'), { ...START, ...PRUNE }), [
+    'changed user "new": create',
+    'changed key "paused": give it to the user "new"',
+    'skipped key "deleted": create for the user "new"',
+    'changed user "old": delete',
+    'warning key "paused": ',
+  ]);
+  t.match(server.host.store.accounts.accessKeys(), { length: 1, 0: { user: 'new', disabled: true } });
+
+  await server.request({ verb: 'key-create', user: 'other', accessKey: 'foreign', secretKey: 'dummy-foreign' });
+  const claim = await apply('users: { new: { keys: { paused: { disabled: true }, foreign: { secret-env: S2 } } } }');
+  t.same(claim, ['failed key "foreign": give it to the user "new"']);
+  await apply('users: {}', PRUNE);
+  t.match(server.host.store.accounts.accessKeys(), { length: 1, 0: { user: 'other', secret: 'dummy-foreign' } });
+});
+
+await t.test('a leaver who cannot be deleted is disabled, and a bucket that stays loses any policy', async (t) => {
+  const { server, apply } = await scene();
+  const policy = PUBLIC.replace(
+    /Statement: (.*) }$/,
+    "Statement: [$1, { Effect: Deny, Principal: '*', Action: 's3:DeleteBucket', Resource: 'arn:aws:s3:::data' }] }",
+  );
+  await apply(`${SHOP}\nbuckets: { data: { policy: ${policy} } }`);
+  await server.request({ verb: 'bucket-create', name: 'scratch', owner: 'shop' });
+  const { directory } = must(server.host.store.buckets.get('data'), 'the bucket');
+  await server.within(writeFile(server.host.pool.namespace, directory, 'a', Buffer.from('a')));
+  t.same(await apply('users: {}', PRUNE), [
+    'changed key "shop-key": delete',
+    'kept bucket "data": delete',
+    'changed bucket "data": remove the policy',
+    'failed user "shop": delete',
+    'changed user "shop": disable',
+    'changed user "shop": detach the policy "read-write"',
+  ]);
+  t.match(await apply(SHOP, PRUNE), { 1: 'changed user "shop": enable' });
+});
+
+await t.test('a start closes what a reverted version of its file has opened', async (t) => {
+  const { server, apply } = await scene();
+  const mode = { ...START, ...PRUNE };
+  const file = (days: number, more = ''): string =>
+    `buckets: { data: { lifecycle: { old: { expire: ${days}d }${more} } } }`;
+  await apply(file(3650), mode);
+  await apply(
+    `${file(1, ', purge: { expire: 1d }').replace('lifecycle', `policy: ${PUBLIC}, lifecycle`)}\nusers: { ann: {} }`,
+    PRUNE,
+  );
+  t.same(await apply(file(3650), mode), [
+    'changed bucket "data": remove the policy',
+    'changed bucket "data": remove the lifecycle rule "purge"',
+    'changed bucket "data": set the lifecycle rule "old"',
+    'left-over user "ann": delete',
+    'changed user "ann": detach the policy "own-buckets"',
+  ]);
+  t.match(server.host.pool.managed.problem, { message: 'user "ann"' });
+});
+
+await t.test("a rule that somebody adds is named, and a user's last group is not replaced by a policy", async (t) => {
+  const { server, apply } = await scene();
+  const file = (groups: string): string =>
+    `groups: { staff: {} }\nusers: { ann: { groups: [${groups}] } }\nbuckets: { data: { lifecycle: {} } }`;
+  await apply(file('staff'));
+  const document = JSON.stringify({ Rules: [{ ID: 'all', Status: 'Enabled', Filter: {}, Expiration: { Days: 1 } }] });
+  await server.request({ verb: 'lifecycle-set', bucket: 'data', document });
+  for (const mode of [{}, { ...START, ...PRUNE }]) {
+    t.same(await apply(file('staff'), mode), ['left-over bucket "data": remove the lifecycle rule "all"']);
+  }
+  t.same(await apply(file(''), PRUNE), [
+    'changed user "ann": leave the group "staff"',
+    'changed bucket "data": remove the lifecycle rule "all"',
+  ]);
 });
 
 await t.test("a mirror learns the sender's revocations, and prunes none of its accounts", async (t) => {
@@ -169,6 +251,13 @@ await t.test("a mirror learns the sender's revocations, and prunes none of its a
   await busy.apply('users: { own: {} }');
   await busy.server.importAccounts(sender.server, true);
   t.same(await busy.apply('users: { own: {} }', PRUNE), [], 'nor does a pool with a file of its own after a restore');
+
+  const successor = await scene();
+  await sender.apply('users: { shop: {}, stayer: {} }');
+  await successor.apply('users: { stayer: {}, joiner: {} }');
+  await successor.server.importAccounts(sender.server, true);
+  const pruned = await successor.apply('users: { stayer: {}, joiner: {} }', PRUNE);
+  t.same(pruned, ['changed user "shop": delete'], 'a later version of the same file does');
 });
 
 await t.test('without its record, a start revokes but grants nothing', async (t) => {

@@ -118,7 +118,7 @@ export class SimulatedServer {
     const accounts = await from.within(from.host.backups.site.exportAccounts());
     const source = parse(uuid, '1'.repeat(32));
     const notes = await this.within(this.host.backups.site.importAccounts(source, accounts, true, isRestore));
-    if (notes.length > 0) throw new Error(notes.join(' '));
+    if (notes.some((note) => note.includes('were not imported'))) throw new Error(notes.join(' '));
   }
 
   async findings(): Promise<unknown[]> {

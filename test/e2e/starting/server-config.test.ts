@@ -5,11 +5,14 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import type { ApplyReport } from '../../../src/cli/commands/apply/apply-config.js';
+import { foldersOf, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
 import { extract } from '../../support/golden.js';
 import { TestServer } from './rig.js';
 
 const SHOP = { accessKeyId: 'shop-key', secretAccessKey: 'dummy-second' };
+const LEAKED_KEY_FACT = '1WTAXWgkyBbdM2cF';
 const PUBLIC =
   "{ Statement: { Effect: Allow, Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::data/*' } }";
 
@@ -42,6 +45,12 @@ await t.test('what was revoked under release 0.5 stays so, and its file still ch
   const report = await server.json<ApplyReport>('apply', 'main', file);
   t.same(actionsIn(report.skipped).slice(0, 1), ['user "leaver": create']);
   t.same(new Set(report.changes.map(({ state }) => state)), new Set(['drifted']));
+
+  // Release 0.5 asks for this fact before it creates the key "leaked-key" with the secret of SHOP.
+  const facts = [LEAKED_KEY_FACT];
+  const socket = await ControlClient.connect(poolPaths(foldersOf(server.env, ownUid()), 'main').socket);
+  t.match(await socket?.request({ verb: 'apply-record', facts }), { known: facts }, 'the old record stays');
+  socket?.close();
 });
 
 await t.test('a server with data serves without a refused entry, unless that was to restrict access', async (t) => {

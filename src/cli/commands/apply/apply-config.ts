@@ -65,14 +65,14 @@ async function collectFindings(output: Output, client: Client, contents: string,
   }
 }
 
-function describeFinding({ outcome, subject, action, reason = '' }: Finding, { prune, dryRun }: ApplyMode): string {
+function describeFinding({ outcome, subject, action, reason = '' }: Finding, { dryRun }: ApplyMode): string {
   switch (outcome) {
     case 'skipped':
       return `${subject}: ${dryRun ? 'would' : 'did'} not ${action}. ${reason}`;
     case 'failed':
       return `${subject}: could not ${action}. ${reason}`;
     case 'left-over': {
-      const sentences = [`${subject}: left over.`, reason, `${prune ? '"ostraka apply"' : 'Pruning'} would ${action}.`];
+      const sentences = [`${subject}: left over.`, reason, `Pruning would ${action}.`];
       return sentences.filter((sentence) => sentence !== '').join(' ');
     }
     case 'kept':

@@ -34,7 +34,8 @@ function hasOnlyTexts(value: unknown): boolean {
 }
 
 /** The reader takes every YAML scalar for text, so a policy with other values stays JSON. */
-function exportPolicy(document: string): unknown {
+function exportPolicy(document: string | null): unknown {
+  if (document === null) return 'none';
   return hasOnlyTexts(parseDocument(document)) ? JSON.parse(document) : document.trim();
 }
 
@@ -145,9 +146,9 @@ class Exporter {
         compliance: retention && retention.mode === 'compliance',
         bypass: lock?.bypass,
         private: bucket.own_public_access_blocks?.length === PUBLIC_BLOCKS.length || undefined,
-        policy: policy === null || bucket.policy_unreadable ? undefined : exportPolicy(policy),
+        policy: bucket.policy_unreadable ? undefined : exportPolicy(policy),
         quota: this.#quota('bucket', name),
-        lifecycle: await this.#rules(name),
+        lifecycle: (await this.#rules(name)) ?? {},
       };
       found.push([name, subject(fields)]);
     }

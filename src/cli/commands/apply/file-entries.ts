@@ -25,8 +25,6 @@ const HARMLESS_FIELDS = new Set([
   'uid',
   'gid',
   'quota',
-  'secret-file',
-  'secret-env',
   'versioning',
   'object-lock',
   'retention',
@@ -66,7 +64,8 @@ class EntryList {
     this.addQuota(subject, user.quota);
     for (const [id, { line: keyLine, value }] of user.keys?.value ?? []) {
       const key = { kind: 'key', name: id } as const;
-      this.add(key, EXISTS, { line: keyLine, value: { user: name, secret: value.secret } });
+      this.add(key, EXISTS, { line: keyLine, value: { secret: value.secret } });
+      this.add(key, 'user', { line: keyLine, value: name });
       this.add(key, 'disabled', value.disabled);
     }
   }
@@ -86,6 +85,7 @@ class EntryList {
     this.addSubject(subject, line);
     for (const field of fields) this.add(subject, field, bucket[field]);
     this.addQuota(subject, bucket.quota);
+    this.add(subject, 'rules', bucket.lifecycle && { line: bucket.lifecycle.line, value: [] });
     for (const [id, { line: ruleLine, value }] of bucket.lifecycle?.value ?? []) {
       if (value === undefined) continue;
       this.add(subject, 'rule', { line: ruleLine, value: value.rule }, id);
@@ -102,19 +102,18 @@ class EntryList {
 }
 
 function subjectMistake({ line, path }: PlacedMistake): SubjectMistake {
-  const [section, name = '', ...below] = path;
+  const [section, name = '', field = '', keyId, keyField = ''] = path;
+  const harmless = { line, restricts: false, isIsolated: false, isInSecret: false };
   const kind = KIND_OF_SECTION.get(section);
-  if (kind === undefined) return { kind: 'snapshots', name: '', line, restricts: false, isIsolated: false };
+  if (kind === undefined) return { ...harmless, kind: 'snapshots', name: '' };
   if (kind === 'setting') {
-    const key = settingKeys.find(({ alias }) => alias === name)?.key ?? name;
-    return { kind, name: key, line, restricts: false, isIsolated: false };
+    return { ...harmless, kind, name: settingKeys.find(({ alias }) => alias === name)?.key ?? name };
   }
-
-  const [field = '', keyId, keyField = ''] = below;
-  if (field === 'keys' && keyId !== undefined) {
-    return { kind: 'key', name: keyId, line, restricts: !HARMLESS_FIELDS.has(keyField), isIsolated: false };
+  if (field !== 'keys' || keyId === undefined) {
+    return { ...harmless, kind, name, restricts: !HARMLESS_FIELDS.has(field), isIsolated: field === 'lifecycle' };
   }
-  return { kind, name, line, restricts: !HARMLESS_FIELDS.has(field), isIsolated: field === 'lifecycle' };
+  const isInSecret = keyField === 'secret-file' || keyField === 'secret-env';
+  return { ...harmless, kind: 'key', name: keyId, restricts: !isInSecret, isInSecret };
 }
 
 /** @param partition the item of the entries for the settings and the schedule */

@@ -1,0 +1,53 @@
+/** Decides what becomes of an entry that has left the file. It does no I/O. */
+import { listUserKeys } from './account-fields.js';
+import type { Agenda, AgendaItem } from './agenda.js';
+import { EXISTS, type EntryName } from './entries.js';
+import { onlyRestricts, type EntryChange } from './field.js';
+import { fieldFor, initialForm, storedForm } from './fields.js';
+
+export type LeftOverVerdict =
+  /** `gone`: the pool has nothing of the file's any more. `unnoticed`: the entry waits for its subject's removal. */
+  | { readonly outcome: 'gone' | 'unnoticed' }
+  /** `named`: the entry stays a left-over. `kept`: it stays, and no file manages it. */
+  | {
+      readonly outcome: 'named' | 'kept' | 'pruned';
+      readonly change: EntryChange;
+      readonly reason: string | undefined;
+    };
+
+/** A start also prunes what a command has applied, if that deletes nothing and only takes access away. */
+function mayPrune(item: AgendaItem, change: EntryChange, agenda: Agenda): boolean {
+  const { file, applied } = agenda.history(item);
+  if (!agenda.isPruning || !agenda.mode.atStart) return agenda.isPruning;
+  if (!agenda.prunes(item)) return file !== undefined && item.field !== EXISTS && onlyRestricts(change);
+  return change.grants !== true || applied === storedForm(item, agenda.pool);
+}
+
+function reasonToKeep(item: AgendaItem, agenda: Agenda): string | false {
+  const own = fieldFor(item).keeps?.(item, agenda) ?? false;
+  if (own !== false || item.field !== EXISTS) return own;
+  const keys = item.kind === 'user' ? listUserKeys(item.name, agenda) : [];
+  return agenda.isSharedWithOtherFile(item, keys) && 'Another file manages a part of it.';
+}
+
+/** @param parent the entry of the subject or rule to which this one belongs, and which the pool has */
+export function judgeLeftOver(item: AgendaItem, parent: EntryName | undefined, agenda: Agenda): LeftOverVerdict {
+  const { file, applied } = agenda.history(item);
+  const initial = initialForm(item, agenda.pool);
+  const hasLeftNothing = file !== undefined && (applied ?? initial) === initial;
+  if (hasLeftNothing || storedForm(item, agenda.pool) === initial) return { outcome: 'gone' };
+
+  const field = fieldFor(item);
+  const change = field.change(item, item.value, agenda);
+  const isOrphan = parent !== undefined && agenda.get(parent)?.origin !== 'file';
+  const awaitsParent = isOrphan && agenda.history(parent).file !== undefined;
+  // A subject that has left the file keeps its protections for as long as it exists.
+  if (isOrphan && change.restricts !== true) {
+    return { outcome: agenda.prunes(item) && !awaitsParent ? 'gone' : 'unnoticed' };
+  }
+
+  const isPrunable = mayPrune(item, change, agenda) && (!awaitsParent || onlyRestricts(change));
+  if (!isPrunable) return { outcome: 'named', change, reason: field.effect?.(item, agenda) };
+  const reason = reasonToKeep(item, agenda);
+  return reason === false ? { outcome: 'pruned', change, reason: undefined } : { outcome: 'kept', change, reason };
+}
