@@ -16,7 +16,13 @@ const files = (await Promise.all(FOLDERS.map(listFiles))).flat();
 const pages = await Promise.all(
   ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...files.filter((path) => path.endsWith('.md'))].map(readSource),
 );
+const code = await Promise.all(files.filter((path) => /\.(tsx?|cc|h|sh)$/.test(path)).map(readSource));
 const generated = await referencePages();
+
+/** Returns the first group of each match of a global pattern. */
+function firstGroups(text: string, pattern: RegExp): string[] {
+  return [...text.matchAll(pattern)].map(([, group = '']) => group);
+}
 
 /** Returns the anchors that GitHub derives from a page's headings. */
 function anchors(text: string): string[] {
@@ -85,6 +91,31 @@ t.test('links and file names lead somewhere', async (t) => {
   t.same(pages.flatMap(deadLinks), []);
   const sources = [...(await readSources('src', ['.ts', '.tsx'])), ...(await readSources('native', ['.cc', '.h']))];
   t.same([...pages, ...sources].flatMap(unknownFiles), []);
+});
+
+t.test('the npm scripts and benchmarks that pages and sources name exist', async (t) => {
+  const { scripts } = JSON.parse((await readSource('package.json')).text) as { scripts: Record<string, string> };
+  const dispatcher = await readSource('test/bench/run.sh');
+  const modules = new Map(
+    [...dispatcher.text.matchAll(/([\w-]+)\|([\w/-]+)\|/g)].map(([, name = '', module = '']) => [name, module]),
+  );
+  t.same(
+    [...modules.values()].filter((module) => !files.includes(`test/bench/${module}.ts`)),
+    [],
+  );
+
+  // The changelog describes earlier releases.
+  const current = pages.filter(({ path }) => path !== 'CHANGELOG.md');
+  const sources = [...current, ...code, await readSource('.ci/run')];
+  const unknown = sources.flatMap(({ path, text }) => {
+    const namedScripts = firstGroups(text, /npm run ([a-z][\w:]*\w)/g);
+    const namedBenchmarks = firstGroups(text, /npm run bench -- (?!NAME|--help)([\w-]+)/g);
+    return [
+      ...namedScripts.filter((name) => !(name in scripts)),
+      ...namedBenchmarks.filter((name) => !modules.has(name)),
+    ].map((name) => `${path}: ${name}`);
+  });
+  t.same(unknown, []);
 });
 
 t.test('the checks find what they are for', async (t) => {

@@ -37,7 +37,7 @@ async function reportOf(folder: string): Promise<Report> {
 const made: Report = {
   format: REPORT_FORMAT,
   when: '2026-01-02T03:04:05.000Z',
-  command: 'npm run bench',
+  command: 'npm run bench -- mount',
   machine: { kernel: '6.18', processors: 2, memoryBytes: 1, node: 'v20' },
   size: 'full',
   rounds: 2,
@@ -133,7 +133,7 @@ t.test('a run of everything', { skip: longOnly || noRoot }, async (t) => {
   t.match(drawn, /<\/svg>\n$/);
   t.equal(
     report.command,
-    'npm run bench -- --tiny --images ' + join(folder, 'tmp') + ' --degraded --subjects ostraka,null,ext4',
+    'npm run bench -- mount --tiny --images ' + join(folder, 'tmp') + ' --degraded --subjects ostraka,null,ext4',
   );
   const again = await bench(folder, '--from', join(folder, 'report.json'), '--picture', svg);
   t.equal(again.stdout, stdout, 'the same again from the JSON');

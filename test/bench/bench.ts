@@ -1,7 +1,7 @@
 /**
- * `npm run bench` compares Ostraka with other file systems on the same workloads in one run (see README.md). It sets up
- * the subjects, alternates between them in each round of each group, and tears them down. It prints tables, writes JSON
- * and an optional chart, and exits with 1 if a step failed.
+ * `npm run bench -- mount` compares Ostraka with other file systems on the same workloads in one run (see README.md).
+ * It sets up the subjects, alternates between them in each round of each group, and tears them down. It prints tables,
+ * writes JSON and an optional chart, and exits with 1 if a step failed.
  */
 import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { cpus, release, tmpdir, totalmem } from 'node:os';
@@ -18,7 +18,7 @@ import type { Subject } from './subjects/subject.js';
 import { makeTree } from './workloads/tree-input.js';
 import { groups, sizes, type Group } from './workloads/workloads.js';
 
-const HELP = `npm run bench -- [options]
+const HELP = `npm run bench -- mount [options]
   --quick              about a minute a subject and round, one round
   --subjects A,B       of ${subjectNames.join(', ')},
                        ostraka@CHECKOUT (another one, built), NAME=/FOLDER; or "all". Default: ostraka,null,bindfs,ext4. The first one is compared
@@ -198,7 +198,7 @@ function commandLine(): string {
   const kept = words.filter(
     (word, i) => !/^--(json|picture)$/.test(word) && !/^--(json|picture)$/.test(words[i - 1] ?? ''),
   );
-  return ['npm run bench', ...(kept.length > 0 ? ['--', ...kept] : [])].join(' ');
+  return ['npm run bench -- mount', ...kept].join(' ');
 }
 
 function rotated<T>(items: readonly T[], by: number): T[] {

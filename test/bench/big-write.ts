@@ -1,7 +1,7 @@
 /**
- * `npm run bench:write` shows where the CPU time of a large write goes. It writes and syncs the same amount of data to
- * Ostraka, to the null file system on the same FUSE channel, and directly to the disks (six files of a quarter each),
- * and also encodes it. It prints CPU seconds and Ostraka's overhead over the sum of those parts.
+ * `npm run bench -- write` shows where the CPU time of a large write goes. It writes and syncs the same amount of data
+ * to Ostraka, to the null file system on the same FUSE channel, and directly to the disks (six files of a quarter
+ * each), and also encodes it. It prints CPU seconds and Ostraka's overhead over the sum of those parts.
  *
  * `--svg FILE` draws a flame graph of the daemon, which needs perf (Debian package linux-perf).
  */

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:console` fills one directory, restarts the daemon, and measures how long the console takes to open
+ * `npm run bench -- console` fills one directory, restarts the daemon, and measures how long the console takes to open
  * that directory: the request alone, and in Chromium from the click to the rows on the screen. A small directory is
  * measured for comparison.
  */

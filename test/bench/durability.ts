@@ -1,5 +1,5 @@
 /**
- * `npm run bench:durability [-- --quick] [--heal-only]` measures the 99th percentile latency of 4 KiB reads that reach
+ * `npm run bench -- durability [--quick] [--heal-only]` measures the 99th percentile latency of 4 KiB reads that reach
  * the daemon and of creating a 4 KiB file, alternately with and without a scrub. It also compares the rebuild rate of a
  * lost disk with the write rate of one disk (heal.ts). The pool uses six directories on one real disk, and the figures
  * are printed and written to bench-results/durability.json.

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:flood` measures a legitimate client, the mount and the daemon's memory, with and without a flood of
+ * `npm run bench -- flood` measures a legitimate client, the mount and the daemon's memory, with and without a flood of
  * the S3 server.
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
@@ -23,7 +23,7 @@ const upTo = (max: number) => (text: string) => {
   throw new InvalidArgumentError(`Give a number up to ${max}.`);
 };
 
-const options = new Command('npm run bench:flood --')
+const options = new Command('npm run bench -- flood')
   .option('--seconds <N>', 'the length of the flood; half as long is measured before it and after it', upTo(300), 40)
   .option('--slow <N>', 'idle or slow connections', upTo(15_000), FLOOD_SIZE.slow)
   .option('--senders <N>', 'connections that send bad signatures', upTo(10_000), FLOOD_SIZE.senders)

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:latency [-- --quick] [--only write,scrub] [--json FILE]` measures the 99th percentile latency of a 4
+ * `npm run bench -- latency [--quick] [--only write,scrub] [--json FILE]` measures the 99th percentile latency of a 4
  * KiB read and of creating a 4 KiB file on an idle pool and during a large write, a scrub, a heal and a collection. It
  * also reports how long the daemon's event loop was blocked, from the histogram that `status --verbose` shows. The pool
  * uses six directories on one real disk, and the figures are printed and written to bench-results/latency.json.

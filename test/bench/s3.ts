@@ -1,5 +1,5 @@
 /**
- * `npm run bench:s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages, memory,
+ * `npm run bench -- s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages, memory,
  * authorisation and events.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
@@ -32,7 +32,7 @@ const among =
   };
 const serverNames = among([...SERVER_NAMES, 'ostraka@CHECKOUT'], (name) => serverNamed(name) !== undefined);
 
-const options = new Command('npm run bench:s3 --')
+const options = new Command('npm run bench -- s3')
   .option('--only <PART,...>', 'what to measure', among(PARTS), PARTS)
   .option(
     '--servers <NAME,...>',

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:scale` measures the cost of many files: in one directory, in a tree filled directory by directory, and
- * in a tree filled round-robin. It prints, and writes to bench-results/scale.json, the rates with few and with all
+ * `npm run bench -- scale` measures the cost of many files: in one directory, in a tree filled directory by directory,
+ * and in a tree filled round-robin. It prints, and writes to bench-results/scale.json, the rates with few and with all
  * files present, the index and log bytes for each file, idle memory, and the mount time after a clean stop and after a
  * crash. With `--mounts 100000,225000` it only grows one pool to these sizes and prints the mount time at each.
  */

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:snapshots` grows a pool, and at each size measures how long it takes to make a snapshot and to list a
- * small change. It talks to the daemon directly, because the start of the command would take longer than the work. At
+ * `npm run bench -- snapshots` grows a pool, and at each size measures how long it takes to make a snapshot and to list
+ * a small change. It talks to the daemon directly, because the start of the command would take longer than the work. At
  * the end it removes a tenth of the files, restores them, and deletes the snapshot. With `--ratios` it compares reads
  * and deletions with those of live files instead. With `--history` it times the commands that read all snapshots.
  */

@@ -15,7 +15,7 @@ import { ProcessorMeter } from '../s3/usage.js';
 const PARALLEL = 4;
 const IDLE_MS = 10_000;
 const share = (part: number, rest: number): string => `${((100 * part) / (part + rest)).toFixed(1)}%`;
-const options = new Command('node dist/test/bench/cluster/direct.js')
+const options = new Command('npm run bench -- direct')
   .option('--sizes <MIB...>', 'the sizes of the objects', ['8', '64', '256'])
   .option('--total <MIB>', 'the data for each figure', '4096')
   .option('--program <FILE>', 'the main module of another build')

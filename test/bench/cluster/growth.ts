@@ -1,7 +1,7 @@
 /**
- * `npm run bench:growth` measures whether the costs of a partition grow with its objects. It uses a real etcd and real
- * replicas, with the stores in memory and all nodes in this process. Its times therefore lack the lease and the start
- * of a process, which are constant.
+ * `npm run bench -- growth` measures whether the costs of a partition grow with its objects. It uses a real etcd and
+ * real replicas, with the stores in memory and all nodes in this process. Its times therefore lack the lease and the
+ * start of a process, which are constant.
  */
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
@@ -27,7 +27,7 @@ const ROUNDS = 21;
 /** The background work of a new leader begins within 5 s. */
 const WATCHED_MS = 12_000;
 
-const options = new Command('npm run bench:growth --')
+const options = new Command('npm run bench -- growth')
   .option('--objects <COUNT,...>', 'the sizes of the partition', '200000,2000000')
   .option('--keep <FOLDER>', 'keep the filled partitions there for later runs')
   .option('--bulk', 'fill with the largest increments, which need the fewest merges', false)

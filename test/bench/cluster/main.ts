@@ -1,5 +1,5 @@
 /**
- * `npm run bench:cluster` measures how soon writes resume after the loss of the leader, and compares large PUTs and
+ * `npm run bench -- cluster` measures how soon writes resume after the loss of the leader, and compares large PUTs and
  * GETs with a pool on one machine. All hosts share this machine's processors with each other and with the client.
  */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
@@ -23,7 +23,7 @@ const PARALLEL = 4;
 const PROBE_MS = 100;
 const PROBES_MAX = 600;
 
-const options = new Command('npm run bench:cluster --')
+const options = new Command('npm run bench -- cluster')
   .addOption(new Option('--only <PART>', 'what to measure').choices(['rates', 'failover', 'costs']))
   .addOption(new Option('--stores <KIND>', 'the kind of the stores').choices(['ostraka', 'minio']).default('ostraka'))
   .addOption(new Option('--rounds <N>', 'how often each figure is measured').choices([...'123456789']).default('3'))

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:processor` compares the processor time of a cluster with that of an earlier release and of a
+ * `npm run bench -- processor` compares the processor time of a cluster with that of an earlier release and of a
  * distributed MinIO. They run on the same hosts, one after the other. All processes of the hosts count, and the client
  * does not.
  */
@@ -23,7 +23,7 @@ const IDLE = 'idle, ms a second';
 /** Syncs and followers lag behind a load, and their work belongs to it. */
 const AFTERMATH_MS = 1500;
 
-const options = new Command('npm run bench:processor --')
+const options = new Command('npm run bench -- processor')
   .addOption(new Option('--subjects <NAME...>', 'what to measure').choices(SUBJECTS).default(SUBJECTS))
   .option('--release <COMMIT>', 'the earlier release', 'bf91a231')
   .option('--rounds <N>', 'how often each load runs, after a first round that does not count', '3')

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:backup` compares backups over ssh and to MinIO with `rsync -a` and restic: the first copy of many
+ * `npm run bench -- backup` compares backups over ssh and to MinIO with `rsync -a` and restic: the first copy of many
  * small files and of one large file, a run after a small change of each, and a full restore from MinIO. It runs in a
  * network namespace of its own, so the counter of its loopback interface gives the traffic of every tool in the same
  * way. Its part `local` compares Ostraka with restic on a repository in a directory (`local-backup.ts`).

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:dedup` fills a new pool for each scene, and times a scrub and a dedup of it, both with cold caches. It
- * also reports the space that is left, the time of a later run, and the peak memory of a daemon that was started for
+ * `npm run bench -- dedup` fills a new pool for each scene, and times a scrub and a dedup of it, both with cold caches.
+ * It also reports the space that is left, the time of a later run, and the peak memory of a daemon that was started for
  * these jobs.
  */
 import { mkdir, mkdtemp, readFile, statfs, writeFile } from 'node:fs/promises';

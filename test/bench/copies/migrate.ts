@@ -1,7 +1,7 @@
 /**
- * `npm run bench:migrate` copies buckets from MinIO into a pool, with `ostraka migrate` and with `rclone sync` through
- * the pool's S3 API. It measures the first copy and a run without a difference, for small and for large objects. The
- * tools alternate, and each gets a new pool.
+ * `npm run bench -- migrate` copies buckets from MinIO into a pool, with `ostraka migrate` and with `rclone sync`
+ * through the pool's S3 API. It measures the first copy and a run without a difference, for small and for large
+ * objects. The tools alternate, and each gets a new pool.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,4 @@
-/** The random operator on a cluster of hosts. `npm run operate:cluster` runs this file with options. */
+/** The random operator on a cluster of hosts. test/operator/README.md shows how to run it with options. */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
