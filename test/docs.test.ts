@@ -93,6 +93,17 @@ t.test('links and file names lead somewhere', async (t) => {
   t.same([...pages, ...sources].flatMap(unknownFiles), []);
 });
 
+t.test('the architecture lists each invariant that a page or the code cites', async (t) => {
+  const architecture = await readSource('src/README.md');
+  const listed = firstGroups(architecture.text, /^- \*\*(I\d+), /gm);
+  const cited = new Set([...pages, ...code].flatMap(({ text }) => firstGroups(text, /\b(I\d\d?)\b/g)));
+  t.ok(cited.size > 20, `${cited.size} are cited`);
+  t.same(
+    [...cited].filter((invariant) => !listed.includes(invariant)),
+    [],
+  );
+});
+
 t.test('the npm scripts and benchmarks that pages and sources name exist', async (t) => {
   const { scripts } = JSON.parse((await readSource('package.json')).text) as { scripts: Record<string, string> };
   const dispatcher = await readSource('test/bench/run.sh');
