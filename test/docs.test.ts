@@ -117,7 +117,7 @@ t.test('the npm scripts and benchmarks that pages and sources name exist', async
 
   // The changelog describes earlier releases.
   const current = pages.filter(({ path }) => path !== 'CHANGELOG.md');
-  const sources = [...current, ...code, await readSource('.ci/run')];
+  const sources = [...current, ...code, await readSource('.ci/run'), await readSource('.ci/release')];
   const unknown = sources.flatMap(({ path, text }) => {
     const namedScripts = firstGroups(text, /npm run ([a-z][\w:]*\w)/g);
     const namedBenchmarks = firstGroups(text, /npm run bench -- (?!NAME|--help)([\w-]+)/g);

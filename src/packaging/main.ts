@@ -15,7 +15,7 @@ import { buildPackage, releaseOf } from './debian-package.js';
 import { identifyNode, supportWarning, type PackagedNode } from './packaged-node.js';
 import { collectProgramFiles } from './program-files.js';
 
-const { out, only, revision, node } = new Command('npm run package --')
+const { out, only, revision, node, strict } = new Command('npm run package --')
   .description('build the archive and the Debian package')
   .addOption(new Option('--only <KIND>', 'build only one of them').choices(['archive', 'deb']))
   .option('--out <DIR>', 'the directory for them', join(packageRoot, 'dist'))
@@ -29,18 +29,25 @@ const { out, only, revision, node } = new Command('npm run package --')
     'the Node that they contain, such as bin/node of an official archive; it may be for arm64',
     process.execPath,
   )
+  .option('--strict', 'fail if that Node is not maintained, or needs files of the system', false)
   .addHelpText('after', '\nExample:\n  npm run package -- --node /opt/node-24/bin/node --revision 2\n')
   .parse()
-  .opts<{ out: string; only?: 'archive' | 'deb'; revision: string; node: string }>();
+  .opts<{ out: string; only?: 'archive' | 'deb'; revision: string; node: string; strict: boolean }>();
 
 const output = new Output();
+
+/** Reports a flaw that a local build may have, but a release may not. */
+function reportFlaw(message: string): void {
+  if (strict) throw new OperatingError('EINVAL', message);
+  output.warning(message);
+}
 
 async function build(packaged: PackagedNode, work: string, folder: string): Promise<void> {
   output.note(`Packaging Ostraka with Node ${packaged.version}…`);
   const files = await collectProgramFiles(packaged, work);
   if (only !== 'deb') {
     if (files.external.length > 0) {
-      output.warning(
+      reportFlaw(
         `the archive is not self-contained, because this Node needs ${files.external.join(', ')}. Choose an official build with "npm run package -- --node FILE".`,
       );
     }
@@ -67,7 +74,7 @@ try {
   const { INIT_CWD: cwd = '.' } = process.env;
   const packaged = await identifyNode(resolve(cwd, node));
   const warning = supportWarning(packaged, new Date(systemClock.now().seconds * 1000));
-  if (warning !== undefined) output.warning(warning);
+  if (warning !== undefined) reportFlaw(warning);
   const folder = resolve(cwd, out);
   await mkdir(folder, { recursive: true });
   const work = await mkdtemp(resolve(tmpdir(), 'ostraka-package-'));
