@@ -78,7 +78,7 @@ t.test('the expected times fit', async (t) => {
 t.test('a long run gets its programs, and a missing one is noticed', async (t) => {
   const find = (name: string): TestRun | undefined => all.find((run) => run.long && run.name === name);
   t.has(find('long/backups/systemd'), { hasContainer: true, needs: ['service', 'backup'] });
-  t.has(find('long/container/server'), { hasContainer: true, needs: ['container'] });
+  t.has(find('long/container/server'), { hasContainer: true, needs: ['backup', 'container'] });
   t.same(find('long/faults/kill')?.needs, []);
   const reasons = skipReasons(
     'ok 1 - a # SKIP long tier only\n    ok 1 - b # SKIP there is no vim\nok 2 - c # SKIP\n1..0 # SKIP no etcd\n',
