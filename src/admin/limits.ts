@@ -67,7 +67,10 @@ export const UNAPPLIED_NAMES_MAX = 5;
 export const FACT_HALF_CHARACTERS = 8;
 /** The facts of one file, which are enough for about a thousand users. */
 export const FILE_FACTS_MAX = 5000;
-/** These fit one row of about 230 KiB. Beyond it, the pool forgets those that files have named least recently. */
+/**
+ * The most facts that a pool records, which fit one row of about 230 KiB. Beyond that, the pool forgets those that
+ * files have named least recently.
+ */
 export const RECORDED_FACTS_MAX = 10_000;
 
 /**

@@ -38,7 +38,10 @@ export class PartitionAnswers {
     private readonly request: ControlRequest,
   ) {}
 
-  /** They are known once all answers were read. */
+  /**
+   * Why the result may be incomplete although no partition has failed. The reasons are known once all answers were
+   * read.
+   */
   get gaps(): readonly string[] {
     return this.#page?.gaps ?? [];
   }

@@ -42,7 +42,10 @@ export const decisionReportSchema = v.object({
   action: text,
   resource: about('An ARN.', text),
   reason: text,
-  decided_by: about('Such as "identity policy", "bucket policy", "object ACL" or "default".', text),
+  decided_by: about(
+    'What decided the request, such as "identity policy", "bucket policy", "object ACL" or "default".',
+    text,
+  ),
   policy: about('The name of the identity policy that decided.', v.nullable(text)),
   /** The statement that decided. Its number counts from 1, and its text is JSON. */
   statement: v.nullable(v.object({ number: count, sid: v.nullable(text), text: text })),

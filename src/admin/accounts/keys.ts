@@ -24,12 +24,15 @@ import { changeUser, userFields, reuseName } from './users.js';
 /** The sizes of Amazon's keys, which some clients check. The secret has 200 random bits. */
 const KEY_ID_CHARACTERS = 20;
 const SECRET_CHARACTERS = 40;
-/** These need no quoting in a shell or a URL. Their number divides 256, so each is equally likely. */
+/**
+ * The characters of a random key. They need no quoting in a shell or a URL. Their number divides 256, so each is
+ * equally likely.
+ */
 const KEY_ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
 
 const givenFields = {
   accessKey: about('The id of the key. The default is a random one.', v.optional(text)),
-  secretKey: about('Its secret. The default is a random one.', v.optional(text)),
+  secretKey: about('The secret of the key. The default is a random one.', v.optional(text)),
 };
 type GivenKey = Parsed<typeof givenFields>;
 

@@ -30,7 +30,7 @@ import type { ImportReport } from './reports.js';
  * loop.
  */
 const BATCH_STEPS = 10;
-/** These errors concern one account. Any other ends the import. */
+/** The errors that concern only one account. Any other ends the import. */
 const REFUSALS = ['EINVAL', 'ENOENT', 'EEXIST', 'EBUSY', 'ENOSPC'];
 const KINDS = ['policy', 'group', 'user', 'key'] as const;
 
@@ -55,7 +55,10 @@ type WantedKey = Pick<AccessKey, 'id' | 'secret' | 'user' | 'disabled' | 'expire
 
 interface Step {
   readonly name: string;
-  /** It may run more than once. @throws OperatingError if the account is left out */
+  /**
+   * Imports the account within an edit. It may run more than once.
+   * @throws OperatingError if the account is left out
+   */
   readonly apply: (edit: AccountEdit, warn: (text: string) => void) => Outcome;
 }
 

@@ -38,7 +38,7 @@ async function createPolicy(
   replace = false,
   minio = false,
 ): Promise<PolicyDetails> {
-  // It is loaded on demand, because most daemons never parse a policy.
+  // The parser is loaded on demand, because most daemons never parse a policy.
   const { parsePolicy } = await import('../../frontend/s3/policy/document.js');
   let document = given;
   if (minio) {

@@ -26,7 +26,7 @@ export type KeyReport = Infer<typeof keyReportSchema>;
 export const newKeyReportSchema = v.object({
   ...keyReportSchema.entries,
   secret_key: text,
-  policies: about('Those of the user.', texts),
+  policies: about("The policies of the key's user.", texts),
   groups: texts,
 });
 export type NewKeyReport = Infer<typeof newKeyReportSchema>;
@@ -88,7 +88,7 @@ export const roleReportSchema = v.object({
   trusted_users: texts,
   trusted_groups: texts,
   trust_policy: about(
-    'It is absent in a list and if the role has none, and empty if it was damaged.',
+    "The role's trust policy. Absent in a list and if the role has none, and empty if it was damaged.",
     v.optional(text),
   ),
   max_session_seconds: count,

@@ -37,8 +37,8 @@ function revocationOf(accounts: AccountView, id: string, secret: string): string
 }
 
 /**
- * It writes nothing if the credentials are in force, so a pool that is full or read-only can be served. Returns
- * warnings.
+ * Sets the root user's credentials. It writes nothing if the credentials are in force, so a pool that is full or
+ * read-only can be served. Returns warnings.
  * @throws OperatingError
  */
 export async function setRoot(

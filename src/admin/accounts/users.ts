@@ -27,8 +27,8 @@ export const ownerFields = { uid: about('The owner of the files that are stored 
 
 export const userFields = {
   admin: about('Attaches or detaches the policy "admin".', v.optional(flag)),
-  policies: about('These are added to those that the user has.', names),
-  groups: about('These are added to those that the user is in.', names),
+  policies: about('Policies to add to those that the user has.', names),
+  groups: about('Groups to add to those that the user is in.', names),
   ...ownerFields,
 };
 export const reuseName = about(

@@ -13,13 +13,16 @@ const PARTITIONS_AT_ONCE = 16;
 /** The maps are in the order in which the partitions were given. */
 export interface Coverage<T> {
   readonly covered: Map<number, T>;
-  /** These partitions do not have what the request names, which is no failure. */
+  /** The partitions that do not have what the request names, which is no failure. */
   readonly absent: Map<number, OperatingError>;
   readonly missing: Map<number, OperatingError>;
 }
 
 export interface FanOutOptions {
-  /** It is called again until it names no new partition, because the cluster may grow meanwhile. */
+  /**
+   * Returns the partitions to ask. It is called again until it names no new partition, because the cluster may grow
+   * meanwhile.
+   */
   readonly partitions: () => readonly number[];
   readonly order: 'together' | 'in-turn';
   /** In turn: whether the failure of this partition leaves the later ones out. */

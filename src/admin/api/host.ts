@@ -40,7 +40,10 @@ import type { PartitionsPage } from './partitions-page.js';
 
 export const stopProgressSchema = v.object({
   /** unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
-  step: about('It is `serving` unless a stop was requested.', v.picklist(['serving', 'unmounting', 'closing'])),
+  step: about(
+    'How far the daemon is in stopping. It is `serving` unless a stop was requested.',
+    v.picklist(['serving', 'unmounting', 'closing']),
+  ),
   dirty_bytes: about(
     "Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown.",
     count,
@@ -64,7 +67,7 @@ export type LoginReport = Infer<typeof loginReportSchema>;
 export interface Origin {
   /** Aborts when no further request will follow. */
   readonly connection: AbortSignal;
-  /** It is undefined for a command that has not introduced itself. */
+  /** Who has sent the request. Undefined for a command that has not introduced itself. */
   readonly caller: Caller | undefined;
 }
 
@@ -104,7 +107,7 @@ export interface ServerControl {
   listen(): Promise<void>;
   /** Loads the certificates of S3, the websites and the console again. Resolves with warnings. */
   reloadCertificates(): Promise<string[]>;
-  /** It does nothing unless the pool is that of `ostraka server`. */
+  /** Stores the server's settings on the pool's disks. It does nothing unless the pool is that of `ostraka server`. */
   store(): Promise<void>;
 }
 
@@ -137,7 +140,7 @@ export interface RestOfCluster {
   /** Returns the primary partition of a bucket, or undefined if the cluster has none of this name. */
   partitionOf(bucket: string): Promise<number | undefined>;
   movedBuckets(): MovedBuckets;
-  /** It changes whenever a bucket is created or its keys move. */
+  /** Returns the revision of the map of buckets, which changes whenever a bucket is created or its keys move. */
   mapRevision(): Promise<number>;
   /** Lists the buckets that a user owns in the other partitions. */
   bucketsOf(user: string): Promise<string[]>;

@@ -36,7 +36,7 @@ export interface DefinitionRoute<Request, Answer> {
   readonly repeatsWith?: string;
   /** With `all_partitions`, each partition gives its own answer instead. */
   readonly otherwise?: 'each';
-  /** Without it, the first answer counts. */
+  /** Combines the partitions' answers. Without it, the first answer counts. */
   readonly merge?: (answers: readonly Answer[], request: Request) => Answer;
 }
 
@@ -75,7 +75,7 @@ type Route<Request, Answer> =
 
 /** The partitions of a cluster, as a request for all of them reaches them. */
 export interface Partitions {
-  /** It grows when a partition is added. */
+  /** Returns the number of partitions, which grows when a partition is added. */
   readonly count: () => number;
   /** Asks one partition to answer by itself. */
   readonly ask: (partition: number, request: AnyRequest) => Promise<unknown>;
@@ -137,7 +137,7 @@ interface Declaration<On, Request, Answer> {
   readonly audit?: AuditRule<Request, Answer>;
   /** Only an operation on the process may have none. */
   readonly route?: Route<Request, Answer>;
-  /** It precedes a request for all partitions. */
+  /** Runs before a request for all partitions, and returns what they must agree on. */
   readonly plan?: (request: Request, partitions: Partitions) => Promise<Plan>;
   /**
    * If the partitions give different marks, keys may have moved to one that was already done, and all run once more.
@@ -150,7 +150,7 @@ interface Declaration<On, Request, Answer> {
   readonly steps?: Steps<Request, Answer>;
   /** The daemon answers it even while it closes the pool. */
   readonly whileStopping?: true;
-  /** It may close the HTTP server before the answer is known. */
+  /** Set if the operation may close the HTTP server before the answer is known. */
   readonly closesServers?: true;
   /** Converts the answer for the HTTP API. */
   readonly json?: (answer: Answer) => unknown;

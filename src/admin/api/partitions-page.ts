@@ -16,8 +16,11 @@ export const partitionsPageSchema = v.object({
   items: v.array(partitionStepSchema),
   done: about('True for the last page. The following fields are empty before that.', flag),
   covered: about('The partitions that have answered.', v.array(count)),
-  absent: about('Those that do not have what the request names.', v.array(count)),
-  missing: about('Those that have failed. The request is complete only if this and `gaps` are empty.', v.array(count)),
+  absent: about('The partitions that do not have what the request names.', v.array(count)),
+  missing: about(
+    'The partitions that have failed. The request is complete only if this and `gaps` are empty.',
+    v.array(count),
+  ),
   gaps: about('Why the result may be incomplete although no partition has failed.', texts),
 });
 export type PartitionsPage = Infer<typeof partitionsPageSchema>;

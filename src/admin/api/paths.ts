@@ -18,7 +18,7 @@ import { spelledInPool } from './spelled-paths.js';
 
 export const objectPlaceSchema = v.object({
   bucket: text,
-  key: about("It is empty for the bucket's own directory.", text),
+  key: about("The object's key. Empty for the bucket's own directory.", text),
 });
 export type ObjectPlace = Infer<typeof objectPlaceSchema>;
 
@@ -36,7 +36,7 @@ interface Found {
 }
 
 /**
- * It follows no symbolic links, because their targets may be paths of the machine.
+ * Resolves a path in the pool. It follows no symbolic links, because their targets may be paths of the machine.
  * @throws OperatingError ENOENT, ENOTDIR, EINVAL
  */
 export async function lookUp(pool: Pool, path: string, what = 'file or directory'): Promise<Found> {

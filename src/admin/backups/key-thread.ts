@@ -7,9 +7,9 @@ import type { RepositoryHeader, RepositoryKey } from '../../copies/backup/reposi
 import { newRepositoryKey, unlockRepository } from '../../copies/backup/repository/keys.js';
 
 export interface KeyQuestion {
-  /** That of an existing repository. */
+  /** The header of the repository, if that exists already. */
   readonly header: Pick<RepositoryHeader, 'id' | 'slots'> | undefined;
-  /** It is null for a repository without a key. */
+  /** The secret for the key slot. Null for a repository without a key. */
   readonly secret: string | Uint8Array | null;
 }
 

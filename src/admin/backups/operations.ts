@@ -40,7 +40,10 @@ const definitionOperations = [
     access: 'console',
     changes: true,
     request: { name: text, keepSnapshots: off, ...scoped },
-    answer: v.object({ name: text, snapshots_left: about('Those that were kept, or cannot be deleted now.', texts) }),
+    answer: v.object({
+      name: text,
+      snapshots_left: about('The snapshots that were kept, or cannot be deleted now.', texts),
+    }),
     audit: { fields: ['name', 'keepSnapshots'] },
     route: {
       definition: 'existing',
@@ -144,7 +147,7 @@ const transferOperations = [
     request: {
       name: text,
       points: about(
-        'Their numbers, or `damaged` for those that do not restore completely.',
+        'The numbers of the points to remove, or `damaged` for those that do not restore completely.',
         v.union([texts, v.literal('damaged')]),
       ),
       lastCopy: about('Also removes the points that may hold the last copy of some files.', v.optional(flag)),

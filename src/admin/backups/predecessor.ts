@@ -5,7 +5,8 @@ import type { Work } from '../../copies/backup/common/site.js';
 import type { Host } from '../api/host.js';
 
 /**
- * It only reads the destination. One that does not answer is left to the caller, which opens it next.
+ * Returns a warning if the destination holds the backup of an earlier pool. It only reads the destination. One that
+ * does not answer is left to the caller, which opens it next.
  * @param refuses the operator wants to be asked before the backup is defined
  * @throws OperatingError EEXIST
  */

@@ -15,7 +15,7 @@ export const recoverySchema = v.object({
   path: about('The directories that are copied, separated by commas.', text),
   top: about('The directory that a restore must go into, so that each file gets its old path.', v.optional(text)),
   excluded: about('What the backup leaves out, in words.', v.optional(text)),
-  key_fingerprint: about('It is null if the backup has no key.', v.nullable(text)),
+  key_fingerprint: about("The fingerprint of the backup's key. Null if the backup has no key.", v.nullable(text)),
   accounts: flag,
   pool_is_encrypted: flag,
   variables: about(

@@ -251,7 +251,7 @@ export const setUpOperations = [
     request: { address, credentials },
     answer: v.object({
       header: about(
-        'It is null if the place is empty, or is a directory that does not exist yet.',
+        'The header of the repository. Null if the place is empty, or is a directory that does not exist yet.',
         v.nullable(repositoryHeaderSchema),
       ),
     }),

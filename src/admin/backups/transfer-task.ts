@@ -34,7 +34,10 @@ export type Outcome = Infer<typeof outcomeSchema>;
 export const transferPageSchema = v.object({
   progress: transferProgressSchema,
   done: flag,
-  outcome: about('It is null until the work is done, and then has the field of its kind.', v.nullable(outcomeSchema)),
+  outcome: about(
+    'The result of the work. It is null until the work is done, and then has the field of its kind.',
+    v.nullable(outcomeSchema),
+  ),
 });
 export type TransferPage = Infer<typeof transferPageSchema>;
 

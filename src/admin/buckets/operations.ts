@@ -66,7 +66,7 @@ const setFields = {
 /** No user has this name, so a bucket with this owner belongs to no user. */
 const NO_OWNER = '';
 
-/** It is loaded on demand, because most daemons never parse a policy. */
+/** Loads the code for access to buckets on demand, because most daemons never parse a policy. */
 const bucketAccess = (): Promise<typeof BucketAccess> => import('./bucket-access.js');
 
 async function createBucket(pool: Pool, request: Parsed<typeof createFields>): Promise<Bucket> {

@@ -5,7 +5,10 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 
 export const bucketReportSchema = v.object({
   bucket: text,
-  partition: about('It is present in a cluster. For a split bucket it is the primary partition.', v.optional(count)),
+  partition: about(
+    'The partition that holds the bucket, present only in a cluster. For a split bucket it is the primary partition.',
+    v.optional(count),
+  ),
   path: about("The directory's path from the root of the pool, or null if the index is damaged.", v.nullable(text)),
   owner: about('Null if the bucket belongs to no user.', v.nullable(text)),
   published: about('The bucket was created for an existing directory.', flag),
@@ -36,6 +39,9 @@ export const bucketAccessReportSchema = v.object({
   acls_ignored: about('Requests cannot set an ACL, and an upload that names one stays private.', v.optional(flag)),
   ownership: v.nullable(text),
   public_access_blocks: about('The Block Public Access settings that are on, for the bucket or for the server.', texts),
-  own_public_access_blocks: about('Those of them that the bucket itself has.', v.optional(texts)),
+  own_public_access_blocks: about(
+    'The Block Public Access settings that are on for the bucket itself.',
+    v.optional(texts),
+  ),
 });
 export type BucketAccessReport = Infer<typeof bucketAccessReportSchema>;

@@ -71,7 +71,7 @@ export const diskOperations = [
       return answer(pool, member, warnings);
     },
   }),
-  // This is no field of disk-add, so that a daemon that does not know it cannot add the disk.
+  // The preview is not a field of disk-add, so that a daemon that does not know it cannot add the disk.
   operation({
     name: 'disk-preview',
     summary: 'Report the usable space that each sensible code would have with one more disk',

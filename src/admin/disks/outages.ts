@@ -96,7 +96,7 @@ async function takeOffline(host: Host, outages: PlannedOutages, number: number):
     await outages.add(member.id, directory);
     diskSet.reportFailure(number, takenOffline(directory));
   });
-  // This ends an attempt to open the disk that was already running.
+  // The probe ends an attempt to open the disk that was already running.
   await probeDisksNow(host);
 
   const closed = realPath === undefined || (await becomesUnused(realPath));

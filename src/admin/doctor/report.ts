@@ -15,7 +15,7 @@ const actionSchema = v.picklist([
 ]);
 
 export const pointSchema = v.object({
-  id: about('Such as "snapshots" or "backup:usb". Later versions may add points.', text),
+  id: about('The id of the point, such as "snapshots" or "backup:usb". Later versions may add points.', text),
   threat: v.picklist(Object.keys(THREATS) as Threat[]),
   state: about('A point that cannot be examined is open.', v.picklist(['open', 'covered', 'dismissed'])),
   message: about('What was found, in whole sentences.', text),

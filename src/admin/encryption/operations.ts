@@ -18,7 +18,7 @@ const slotsOf = ({ keySlots }: Pool): PoolKeySlots => keySlots ?? refuse('EINVAL
 
 const { lastNumber, slots } = keySlotListSchema.entries;
 const action = about(
-  'It is for the audit log.',
+  'The kind of change to the key slots, for the audit log.',
   v.picklist(['add-key', 'remove-key', 'change-passphrase', 'replace-recovery-key']),
 );
 export type SlotAction = Infer<typeof action>;

@@ -22,7 +22,7 @@ export const blobPlaceSchema = v.object({
   class: about('The storage class under which it was stored.', v.optional(text)),
   file_bytes: about("The number of the file's bytes in this blob.", count),
   compressed: about(
-    'This field and the next two describe the entire blob, which may hold other files too.',
+    'Whether the blob is compressed. This and the next two describe the entire blob, which may hold other files too.',
     v.optional(flag),
   ),
   content_bytes: v.optional(count),

@@ -25,7 +25,7 @@ export type LocksBelow = Infer<typeof locksBelowSchema>;
 export const lockReportSchema = v.object({
   ...locksBelowSchema.entries,
   locked: about('True if the file or directory itself cannot be removed now.', flag),
-  /** It is still shown after its end. */
+  /** The retention of the file or directory. It is still shown after its end. */
   retention: v.nullable(v.object({ mode: v.picklist(['governance', 'compliance']), until: text })),
   legal_hold: flag,
   immutable: flag,
@@ -75,7 +75,7 @@ const stepSchema = v.object({
   refused: about('The inodes whose retention forbids the change. `refusal` is the reason for the first.', count),
   refusal: v.optional(text),
   found: about('The entries in the directories that were reached.', count),
-  cursor: about('It is empty after the last step.', cursor),
+  cursor: about('Where the next step continues. Empty after the last step.', cursor),
 });
 
 const steps: Steps<{ readonly lock: Infer<typeof lockSchema> }, Infer<typeof stepSchema>> = {

@@ -122,7 +122,10 @@ export const migrationOperations = [
     changes: false,
     request: { id: about('The `id` of a run.', text), skip: v.optional(integer(0), 0) },
     answer: v.object({
-      items: about('It is empty after the last one, and once the daemon has restarted.', v.array(problemSchema)),
+      items: about(
+        'The next items that were not copied. Empty after the last one, and once the daemon has restarted.',
+        v.array(problemSchema),
+      ),
     }),
     route: { merge: (answers) => ({ items: answers.flatMap(({ items }) => items) }) },
     run: ({ migrations }, { id, skip }) => ({ items: migrations.problems(id).slice(skip, skip + PROBLEMS_AT_A_TIME) }),

@@ -14,7 +14,9 @@ import { SUPERBLOCK_FILE, type Superblock } from '../../data/disk/identity/super
 import { DISK_LAYOUT, listOwn, removeOwn, removeRegular, type Listing } from '../../pool/offline/own-files.js';
 import { openPlace, pathIn, type OpenPlace } from '../../data/disk/places.js';
 
-/** These are neither a user's files nor part of `DISK_LAYOUT`. */
+/**
+ * The names that are not reported as other files on a disk. They are neither a user's files nor part of `DISK_LAYOUT`.
+ */
 const NOT_REPORTED: ReadonlySet<string> = new Set([SUPERBLOCK_FILE, RETIRED_FILE, LOCK_FILE, 'lost+found']);
 
 /** A disk that has been identified and locked. */

@@ -28,7 +28,7 @@ export interface ImportOptions {
   readonly verifyKey?: (definition: PoolDefinition, superblocks: readonly Superblock[]) => Promise<void>;
   /** The key file that the definition of an encrypted pool is to name. */
   readonly keyFile?: string | undefined;
-  /** It accepts any number of missing disks. */
+  /** Accepts any number of missing disks. */
   readonly force?: boolean | undefined;
   /** The state directory of `ostraka server`. By default, a pool that has one on a disk keeps it. */
   readonly stateFolder?: string | undefined;

@@ -13,7 +13,7 @@ import { operation } from '../api/operation.js';
 /** A daemon opens one pool once. Its pid does not identify it, because a restart keeps the pid. */
 const session = newUuid(systemRandom);
 
-/** It only reads counters, and causes no I/O itself. */
+/** Returns a sample of the traffic of the mount and the disks. It only reads counters, and causes no I/O itself. */
 function sampleTraffic({ pool: { diskSet, traffic }, mount }: Host): TrafficSample {
   return {
     session,
@@ -80,7 +80,12 @@ export const monitoringOperations = [
     access: 'console',
     changes: false,
     request: {},
-    answer: v.object({ stamp: about('It is null if that is unknown.', v.nullable(v.string())) }),
+    answer: v.object({
+      stamp: about(
+        'A text that changes whenever the status is likely to have changed. Null if that is unknown.',
+        v.nullable(v.string()),
+      ),
+    }),
     run: async ({ pool, clock, events }) => {
       const probing = pool.diskSet.probeNow().then(() => events.statusStamp);
       return { stamp: (await within(clock, STAMP_WAIT_MS, probing)) ?? null };

@@ -73,7 +73,7 @@ export const serverOperations = [
       ),
     },
     answer: v.object({
-      name: about('It is null if only a link or a provider signs the operator in.', v.nullable(text)),
+      name: about("The operator's name. Null if only a link or a provider signs the operator in.", v.nullable(text)),
     }),
     audit: { answer: ['name'] },
     async run({ operator, isServer }, request) {

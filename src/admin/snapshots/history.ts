@@ -51,7 +51,7 @@ const examined = about('The names that were examined so far.', count);
 
 const spaceFields = {
   files: about('The present files, without directories.', count),
-  live_bytes: about('Their data, before redundancy.', count),
+  live_bytes: about('The data of the present files, before redundancy.', count),
   history_bytes: about('The sum of the next two.', count),
   snapshot_bytes: about('The data that only snapshots keep.', count),
   version_bytes: about('The older versions of S3 objects.', count),

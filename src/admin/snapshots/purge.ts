@@ -38,7 +38,7 @@ const copySchema = v.object({
     'Whether its last copy has the path. "perhaps" means that a pattern may exclude it, or that only older copies may.',
     v.picklist(['yes', 'perhaps']),
   ),
-  starts_over: about('Its base is changed, so its next run reads all files again.', flag),
+  starts_over: about("True if the backup's base is changed, so its next run reads all files again.", flag),
 });
 export type PurgedCopy = Infer<typeof copySchema>;
 

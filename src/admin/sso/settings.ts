@@ -20,7 +20,10 @@ const groupMap = v.array(v.object({ value: text, group: text }));
 export const settingFields = {
   name: text,
   clientId: optionalText,
-  clientSecret: about('It is empty for a public client.', v.optional(v.pipe(text, v.maxLength(SECRET_CHARS_MAX)))),
+  clientSecret: about(
+    'The client secret. Empty for a public client.',
+    v.optional(v.pipe(text, v.maxLength(SECRET_CHARS_MAX))),
+  ),
   label: about("The provider's name on the sign-in button.", optionalText),
   audiences: about('STS accepts tokens for these besides the client id.', v.optional(texts)),
   scopes: v.optional(texts),
@@ -105,8 +108,8 @@ export function providerReport(provider: Provider): ProviderReport {
 }
 
 /**
- * It accepts the address of the discovery document too. The message does not repeat the address, which may hold a
- * password.
+ * Validates and normalises the address of an issuer. It accepts the address of the discovery document too. The message
+ * does not repeat the address, which may hold a password.
  */
 function parseIssuer(address: string): string {
   const issuer = address.trim().replace(DISCOVERY_PATH, '').replace(/\/$/, '');

@@ -132,7 +132,7 @@ const targets = [
     name: 'target-remove',
     summary: 'Remove a target',
     ...changed,
-    request: { name: text, force: about('It is removed although rules name it, or changes wait for it.', off) },
+    request: { name: text, force: about('Removes the target even if rules name it, or changes wait for it.', off) },
     audit: { fields: ['name', 'force'] },
     run: (host, { name, force }) => ifPresent(host, name, () => host.targets.remove(name, force)),
   }),

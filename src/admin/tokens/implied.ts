@@ -34,7 +34,7 @@ export const IMPLIED: Readonly<Partial<Record<string, Implied>>> = {
   'sso-set': OF_PROVIDER,
   'console-login': { '*': [] },
   'console-password': { '*': [] },
-  // These decide who can read files that exist already.
+  // The following operations decide who can read files that exist already.
   'bucket-create': { 'bucket-set': ['directory'] },
   'website-set': { 'bucket-set': ['servePrivateFiles'] },
   'snapshot-restore': { 'bucket-set': ['to', 'oldPermissions'] },

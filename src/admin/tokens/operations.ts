@@ -28,7 +28,10 @@ export const tokenOperations = [
       readOnly: v.optional(flag, false),
       expires: about('Seconds since 1970.', v.optional(integer(0, SECONDS_MAX))),
     },
-    answer: v.object({ ...tokenReportSchema.entries, token: about('It is not shown again.', text) }),
+    answer: v.object({
+      ...tokenReportSchema.entries,
+      token: about('The token itself, which is not shown again.', text),
+    }),
     route: 'accounts',
     audit: { fields: ['name', 'scope', 'readOnly', 'expires'] },
     async run({ pool, clock, scopes }, { name, scope, readOnly, expires = null }) {

@@ -16,7 +16,7 @@ import {
 
 const smtpChangeSchema = v.strictObject({
   server: about(
-    'Its `security` counts only if the host or the port is new. A new port never turns TLS off.',
+    'The mail server. Its `security` counts only if the host or the port is new. A new port never turns TLS off.',
     v.optional(v.pick(smtpSchema, ['host', 'port', 'security', 'user'])),
   ),
   security: v.optional(smtpSchema.entries.security),

@@ -47,7 +47,7 @@ export const newReceiverFields = {
 const receiverSchema = v.object({
   id: integer(1),
   ...newReceiverFields,
-  /** It gets the events from this time on, in seconds since 1970. */
+  /** When the receiver was added, in seconds since 1970. It gets the events from this time on. */
   addedAt: integer(0),
 });
 

@@ -19,7 +19,10 @@ export const nodeReportSchema = v.object({
   zone: v.nullable(text),
   address: text,
   online: flag,
-  pid: about('This field and the next two are null while the node is offline.', v.nullable(count)),
+  pid: about(
+    "The id of the node's process. This field and the next two are null while the node is offline.",
+    v.nullable(count),
+  ),
   version: v.nullable(text),
   endpoint: about("The URL of the node's S3 server.", v.nullable(text)),
   leads: v.array(count),
@@ -67,8 +70,11 @@ export const hostReportSchema = v.object({
   etcd: about('The URL of its member of etcd, if it runs one.', v.optional(text)),
   leaving: about('The host is being retired or replaced.', flag),
   code: about("K+M of the host's store.", text),
-  health: about("That of the host's store, or unknown.", text),
-  disks: about('Their state is unknown while the host or its store is down.', v.array(hostDiskSchema)),
+  health: about("The health of the host's store, or unknown.", text),
+  disks: about(
+    "The host's disks. Their state is unknown while the host or its store is down.",
+    v.array(hostDiskSchema),
+  ),
   problems: texts,
 });
 export type HostReport = Infer<typeof hostReportSchema>;

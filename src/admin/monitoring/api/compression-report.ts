@@ -7,7 +7,7 @@ import type { BlobTotals } from '../../../engine/durability/survey/survey.js';
 export const compressionReportSchema = v.object({
   setting: about("The pool's setting. A storage class may have another.", text),
   compressed_blobs: about(
-    'This field and the following ones are null until the blobs have been counted.',
+    'The number of compressed blobs. This field and the following ones are null until the blobs have been counted.',
     v.nullable(count),
   ),
   content_bytes: about('The content of all blobs, compressed or not.', v.nullable(count)),

@@ -12,7 +12,7 @@ export type Severity = (typeof SEVERITIES)[number];
 export const eventReportSchema = v.object({
   id: about('Each event of a pool has a higher id than the one before it.', count),
   time: about('Seconds since 1970.', count),
-  kind: about('Such as "disk-offline". Later versions may add kinds.', text),
+  kind: about('The kind of event, such as "disk-offline". Later versions may add kinds.', text),
   severity: v.picklist(SEVERITIES),
   message: about('One or more whole sentences.', text),
   health: about("The pool's health at that time.", text),

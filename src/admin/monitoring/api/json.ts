@@ -30,7 +30,10 @@ export const RELEASED_JOB_FIELDS: ReadonlySet<string> = new Set([
   'damagedBlobs',
 ]);
 
-/** This field holds a document in the JSON of the AWS CLI, which a user can edit and pass back. */
+/**
+ * The field whose keys are not converted. It holds a document in the JSON of the AWS CLI, which a user can edit and
+ * pass back.
+ */
 const VERBATIM_FIELD = 'website';
 
 /**

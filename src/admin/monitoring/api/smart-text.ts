@@ -11,7 +11,7 @@ export interface SmartMeasure {
   readonly remedy: string;
 }
 
-/** This leaves time to buy another SSD. */
+/** The wear of an SSD, in percent, that causes a warning. It leaves time to buy another. */
 const WEAR_PERCENT_WARNED = 90;
 /** A device that was too hot must cool by this much, so that it does not cause an alert at every other reading. */
 const COOLING_CELSIUS = 5;

@@ -109,7 +109,7 @@ export type SmartReadings = Infer<typeof smartReadingsSchema>;
 
 /** The device that holds a disk. For an offline disk it is the device as it was last seen. */
 export const diskHardwareSchema = v.object({
-  device: about('Such as /dev/sda.', text),
+  device: about('The path of the device, such as /dev/sda.', text),
   model: v.nullable(text),
   serial: v.nullable(text),
   /** The device's own verdict. Null if smartctl is not installed, or cannot read it. */
@@ -146,7 +146,7 @@ export const diskReportSchema = v.object({
   used_bytes: count,
   free_bytes: count,
   size_unknown: about(
-    'It is a store that reports no size, so its size and its free space are nominal.',
+    'True if the disk is a store that reports no size, so its size and its free space are nominal.',
     v.optional(flag),
   ),
   free_inodes: about(
@@ -326,7 +326,10 @@ export const statusReportSchema = v.object({
   state: poolStateSchema,
   health: poolHealthSchema,
   problems: about('Why the pool is not healthy, the worst problem first.', v.array(healthProblemSchema)),
-  /** It is the least that any storage class, the index and any endangered blob survives now. */
+  /**
+   * The number of disk failures that the pool survives: the least that any storage class, the index and any endangered
+   * blob survives now.
+   */
   disks_may_fail: about(
     'How many more disks can fail without loss of data. It is absent while the pool is closed.',
     v.optional(count),
@@ -344,7 +347,10 @@ export const statusReportSchema = v.object({
   recovery_undecided: v.optional(flag),
   mountpoint: v.nullable(text),
   work: about('While the pool is not mounted: the verb of the command that has it open, or null.', v.nullable(text)),
-  starting: about('It is present until the daemon has started all its services.', v.optional(flag)),
+  starting: about(
+    'Present until the daemon has started all its services, to show that it is still starting.',
+    v.optional(flag),
+  ),
   disks: v.array(diskReportSchema),
   voters: v.array(voterReportSchema),
   /**
@@ -358,7 +364,10 @@ export const statusReportSchema = v.object({
     count,
   ),
   space: about('Divides the usable space. Null while the pool is closed.', v.nullish(spaceReportSchema)),
-  filling: about('It is present while the growth of its use will soon fill the pool.', v.optional(fillingSchema)),
+  filling: about(
+    'The forecast of when the pool will be full. Present while the growth of its use will soon fill the pool.',
+    v.optional(fillingSchema),
+  ),
   compression: about('Null while the pool is closed.', v.nullish(compressionReportSchema)),
   dedup: about('Null while the pool is closed.', v.nullish(dedupReportSchema)),
   endangered_blobs: count,
@@ -379,7 +388,7 @@ export const statusReportSchema = v.object({
   quotas: about('Absent if the pool has no quotas, and while it is closed.', v.optional(quotasStatusSchema)),
   /** A backup that fails does not affect the pool's health, because the pool has lost nothing. */
   backups: about(
-    'This field and the next are null while the pool is closed, and if they cannot be read.',
+    "The pool's backups. This field and the next are null while the pool is closed, and if they cannot be read.",
     v.nullish(v.array(backupReportSchema)),
   ),
   replicas: v.nullish(v.array(mirrorReportSchema)),

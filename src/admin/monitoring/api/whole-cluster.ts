@@ -38,7 +38,7 @@ export const clusterStatusSchema = v.object({
   ),
   offline_nodes: about('Each of these makes the health at least `degraded`.', v.array(text)),
   full_nodes: about(
-    'Their system disks are full or read-only. Each makes the health at least `degraded`.',
+    'The nodes whose system disks are full or read-only. Each makes the health at least `degraded`.',
     v.array(text),
   ),
   host_problems: about(
@@ -50,11 +50,14 @@ export const clusterStatusSchema = v.object({
     v.optional(v.array(clusterProblemSchema)),
   ),
   space: about(
-    'It is null unless all partitions have answered.',
+    'The space of the whole cluster. Null unless all partitions have answered.',
     v.nullish(
       v.object({
         used_bytes: count,
-        usable_bytes: about('This field and the next are null if a store reports no size.', v.nullable(count)),
+        usable_bytes: about(
+          'The usable space. This field and the next are null if a store reports no size.',
+          v.nullable(count),
+        ),
         free_bytes: about('How much more users can store, in the standard class.', v.nullable(count)),
       }),
     ),
@@ -81,7 +84,10 @@ export const clusterStatusSchema = v.object({
       problems: about('The worst few. The status of the partition has all.', v.array(healthProblemSchema)),
       disks_may_fail: about('How many more stores can fail without loss of data.', v.nullish(count)),
       used_bytes: v.nullable(count),
-      dedup_saved_bytes: about('It is also null if the partition was never deduplicated.', v.nullable(count)),
+      dedup_saved_bytes: about(
+        'The space that deduplication has saved. Also null if the partition was never deduplicated.',
+        v.nullable(count),
+      ),
       objects: v.nullable(count),
       snapshots: v.nullable(count),
     }),

@@ -23,7 +23,7 @@ import {
 import { LineQueue } from './line-queue.js';
 import { bounded, lineText, timeText, type Result } from './line.js';
 
-/** These bound the work on a request's details, which may be nested to any depth. */
+/** The limits on depth and items bound the work on a request's details, which may be nested to any depth. */
 const DEPTH_MAX = 8;
 const ITEMS_MAX = 256;
 
@@ -34,7 +34,7 @@ export interface Action {
   readonly operation: string;
   /** The caller makes sure that these hold no secret. */
   readonly details: Record<string, unknown>;
-  /** It is recorded among the requests, so that its caller cannot displace administrative lines. */
+  /** True if the action is recorded among the requests, so that its caller cannot displace administrative lines. */
   readonly isRequest?: boolean;
 }
 

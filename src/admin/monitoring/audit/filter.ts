@@ -22,7 +22,9 @@ export interface AuditFilter {
   /** The user that acted, or that an administrative action concerned. */
   readonly user?: AnyOf<string>;
   readonly accessKey?: AnyOf<string>;
-  /** These two also match the source of a copy, and the keys of a DeleteObjects. */
+  /**
+   * The buckets and the key prefixes to select. Both also match the source of a copy, and the keys of a DeleteObjects.
+   */
   readonly bucket?: AnyOf<string>;
   readonly prefix?: AnyOf<string>;
   /** In any case of letters. */

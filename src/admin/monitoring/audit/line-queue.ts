@@ -18,7 +18,10 @@ export interface LineQueueOptions {
   readonly clock: Clock;
   /** Encrypts the lines of an encrypted pool. */
   readonly cipher?: MessageCipher | undefined;
-  /** It is asked for each batch, because the budget is a setting. With a budget of 0 nothing is written. */
+  /**
+   * Returns the limits of the log. It is called for each batch, because the budget is a setting. With a budget of 0
+   * nothing is written.
+   */
   readonly limits: () => Omit<AppendOptions, 'sync'>;
   readonly failed: (failure: OperatingError) => void;
 }

@@ -40,7 +40,7 @@ const REBUILD_KINDS = new Map<string | undefined, string>([
 const SHORTAGES: readonly ProblemCode[] = ['disk-full', 'no-inodes'];
 const UNMEASURED: readonly ProblemCode[] = ['too-few-disks', 'disk-unresponsive', 'disk-read-only'];
 const PASSING: readonly ProblemCode[] = ['voter', 'service'];
-/** These quote an error, which may name a file. */
+/** The problems whose messages quote an error, which may name a file. */
 const QUOTING: readonly ProblemCode[] = ['service', 'scrub-damage', 'sync-failed', 'read-only', 's3', 'audit'];
 
 const isUnavailable = ({ state }: DiskReport): boolean => state === 'offline' || state === 'failed';

@@ -36,7 +36,7 @@ function measureBackup({ free_space: free }: BackupReport): Measurement | undefi
 interface Subject {
   readonly key: string;
   readonly kind: string;
-  /** It is undefined while the status cannot tell. */
+  /** The used and the free space. Undefined while the status cannot tell. */
   readonly measured: Measurement | undefined;
   readonly word: (filling: Filling) => string;
 }

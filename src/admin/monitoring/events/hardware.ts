@@ -27,7 +27,10 @@ export const SYSTEM_PATHS: DevicePaths = { sysfs: '/sys', udev: '/run/udev/data'
 const VIRTUAL = /^\/dev\/(loop|x?vd|z?ram|nbd|rbd|zd)/;
 /** The longest model or serial number that is kept. ATA and NVMe allow 40 characters. */
 const LABEL_CHARACTERS_MAX = 80;
-/** This is room for one sentence of smartctl and a hint. */
+/**
+ * The longest reason that is kept for a failure to read SMART data. It has room for one sentence of smartctl and a
+ * hint.
+ */
 const REASON_CHARACTERS_MAX = 200;
 /** The serial number follows the header of the SCSI page that holds it. */
 const VPD_HEADER_BYTES = 4;

@@ -13,7 +13,7 @@ export const STATUS_INTERVAL_MS = 30_000;
 
 /** A problem is reported once it has lasted this long, because a dying disk passes through several states. */
 export const SETTLE_MS = 5000;
-/** The same for problems that usually pass by themselves, such as a voter that is catching up. */
+/** The time after which problems are reported that usually pass by themselves, such as a voter that is catching up. */
 export const SLOW_SETTLE_MS = 60_000;
 /** A trouble is over once it has been absent this long. The time doubles whenever the trouble soon returns. */
 export const CLEAR_MS = 2000;

@@ -97,7 +97,7 @@ export interface HealthFacts {
   readonly code: Pick<Membership, 'k' | 'm'>;
   /** In a pool with storage classes, these count instead of the code. They are unknown while the pool is closed. */
   readonly classes?: readonly ClassFacts[] | 'unknown' | undefined;
-  /** That of STANDARD, in an open pool whose blobs were counted. */
+  /** The parity and the lost shards of the weakest blob of STANDARD, in an open pool whose blobs were counted. */
   readonly weakest?: ClassFacts['weakest'] | undefined;
   /** Describes the data that has less parity than its class, and the index if it has less than a class. */
   readonly shortfalls?: readonly string[];

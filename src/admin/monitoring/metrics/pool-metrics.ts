@@ -11,7 +11,7 @@ import type { MetricsSources } from './sources.js';
 import { addStatusMetrics } from './status-metrics.js';
 import { TrafficSampler } from './traffic-history.js';
 
-/** It samples the traffic from its construction until `stop`. */
+/** A pool's metrics and traffic history. It samples the traffic from its construction until `stop`. */
 export class PoolMetrics {
   readonly #sources: MetricsSources;
   readonly #sampler: TrafficSampler;

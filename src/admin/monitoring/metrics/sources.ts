@@ -16,6 +16,6 @@ export interface FrontEndSources {
 export interface MetricsSources extends FrontEndSources {
   readonly name: string;
   readonly pool: Pick<Pool, 'jobs' | 'backups' | 'traffic' | 'diskSet' | 'namespace'>;
-  /** It probes the disks, and so may be slow. */
+  /** Returns the pool's status. It probes the disks, and so may be slow. */
   readonly status: () => Promise<StatusReport>;
 }

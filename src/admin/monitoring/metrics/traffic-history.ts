@@ -61,7 +61,7 @@ function pointOf(now: Totals | undefined, before: Totals | undefined, seconds: n
   };
 }
 
-/** It samples from its construction until `stop`. */
+/** Keeps the recent history of the front ends' traffic. It samples from its construction until `stop`. */
 export class TrafficSampler {
   readonly stop: Cancel;
   readonly #samples: TrafficHistory['samples'][number][] = [];

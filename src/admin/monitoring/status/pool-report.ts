@@ -71,7 +71,7 @@ export interface ReportOptions {
   readonly stateFolder?: string;
   /** The operator asked for a read-only mount. */
   readonly readOnly: boolean;
-  /** So many files are open that no other daemon could take over the mount. */
+  /** True if so many files are open that no other daemon could take over the mount. */
   readonly tooManyFiles?: boolean | undefined;
   /** The report of the FUSE connection, if the pool is mounted. */
   readonly frontEnd?: FrontEndReport | null;

@@ -43,7 +43,8 @@ export interface Evidence {
 export class PoolSurvival {
   readonly #isKnown: boolean;
   /**
-   * Such a pool, like the demo, survives no loss of hardware. Its figures count directories, and every report says so.
+   * True if all data disks share one device. Such a pool, like the demo, survives no loss of hardware. Its figures
+   * count directories, and every report says so.
    */
   readonly #isOnOneDevice: boolean;
   readonly #domains: FailureDomains;
@@ -182,7 +183,8 @@ export class PoolSurvival {
       return damaged.endangered > 0 ? code.lacking : 0;
     };
     const spreads = this.#spreads(row, this.#usedBy(row), lacking);
-    // This covers the damage that was found after the count. It already allows for the lost disks.
+    // The number of spare shards covers the damage that was found after the count. It already allows for the lost
+    // disks.
     const spare = damaged.spare.get(row.number) ?? Infinity;
     const afterDamage = domains.survived(spreads.map((spread) => ({ ...spread, spare })));
     return Math.min(this.#indexNow(domains), domains.survived(spreads, lost), afterDamage);
