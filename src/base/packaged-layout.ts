@@ -25,7 +25,7 @@ function findLaunchers(): Launchers | undefined {
 }
 
 /**
- * It is defined if this program came from the Debian package or the archive. Its own files are then deleted after an
- * upgrade, so it must not record their paths.
+ * The paths that start the command and the daemon, if this program came from the Debian package or the archive. The
+ * program's own files are then deleted after an upgrade, so it must not record their paths.
  */
 export const launchers: Launchers | undefined = findLaunchers();

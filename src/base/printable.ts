@@ -60,7 +60,9 @@ export function encodeName(text: string): Buffer {
 
 export const hasRawBytes = (text: string): boolean => RAW_BYTE.test(text);
 
-/** These convert between a decoded name and the index's form, which has one character for each byte. */
+/**
+ * Converts a decoded name to the index's form, which has one character for each byte. The next function is the inverse.
+ */
 export const storedName = (text: string): string => encodeName(text).toString('latin1');
 export const nameFromStored = (bytes: string): string => decodeName(Buffer.from(bytes, 'latin1'));
 

@@ -27,7 +27,7 @@ async function valueAt(pair: Pair, position: number): Promise<Uint8Array> {
 
 /** The key and the shares are private fields, so that logging this object reveals nothing. */
 export class SharedKey {
-  /** It is derived from the key, and so shows whether two shares are intact. */
+  /** The id of the key. It is derived from the key, and so shows whether two shares are intact. */
   readonly id: string;
   readonly #key: Uint8Array;
   readonly #pair: Pair;

@@ -41,8 +41,8 @@ function textOf(raw: Buffer): string | undefined {
 /** The bytes are a private field, so that logging this object reveals nothing. */
 export class Secret {
   /**
-   * It cannot be guessed, so a new slot for it needs no Argon2id. Any text other than a recovery key may be a weak
-   * passphrase.
+   * True if the secret cannot be guessed, so a new slot for it needs no Argon2id. Any text other than a recovery key
+   * may be a weak passphrase.
    */
   readonly isRandom: boolean;
   /** Set if the secret is a recovery key, or resembles one. */
@@ -74,7 +74,7 @@ export class Secret {
     return this.#bytes.length;
   }
 
-  /** Whether it holds nothing but space and invisible characters. */
+  /** Whether the secret holds nothing but space and invisible characters. */
   get isBlank(): boolean {
     const text = textOf(this.#given);
     return text !== undefined && trimInvisible(text) === '';

@@ -19,7 +19,7 @@ export class Arena {
     }
     const start = this.#used;
     this.#used += bytes;
-    // This takes a third of the time of `subarray`.
+    // Making the view this way takes a third of the time of `subarray`.
     return Buffer.from(this.#piece, start, bytes);
   }
 }

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { count, text, type Infer } from './schemas.js';
 
-/** It is greater than every key. */
+/** The end of the key space: a string that is greater than every key. */
 export const KEYS_END = '\u0100';
 
 /** The keys from `start` up to, but without, `end`. */
@@ -15,11 +15,14 @@ export const ALL_KEYS: KeySpan = { start: '', end: KEYS_END };
 
 export const layoutSchema = v.object({
   name: text,
-  /** It increases with each change, so a recovery can choose among the copies. */
+  /** The version of the layout. It increases with each change, so a recovery can choose among the copies. */
   generation: count,
   /** The partition that changes the bucket's settings, and runs its moves. */
   primary: count,
-  /** They are in order and cover all keys. Neighbours have different partitions. */
+  /**
+   * The key ranges, each with its partition. They are in order and cover all keys. Neighbours have different
+   * partitions.
+   */
   ranges: v.pipe(v.array(v.object({ start: text, end: text, partition: count })), v.minLength(1)),
   /** An unfinished move. The partitions in `from` may still have rows that they must delete. */
   move: v.optional(v.object({ start: text, end: text, to: count, from: v.array(count), files: count })),

@@ -120,7 +120,10 @@ export interface NativeIo extends NativeChunks, NativeEntries, NativeMd5, Native
    * has come and gone. Only for tests of stalls.
    */
   hangForTest(disk: DiskHandle, path: string): Promise<Status>;
-  /** The same of the thread for fetches. */
+  /**
+   * Holds up the disk's thread for fetches by reading a FIFO until a writer has come and gone. Only for tests of
+   * stalls.
+   */
   hangFetchesForTest(disk: DiskHandle, path: string): Promise<Status>;
 
   // ── Files

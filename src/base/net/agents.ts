@@ -47,7 +47,10 @@ function basicLogin({ username, password }: URL): string | undefined {
     : `Basic ${Buffer.from(unescape(`${username}:${password}`)).toString('base64')}`;
 }
 
-/** It has a code as a socket's error does, so that each client treats it as a server that is out of reach. */
+/**
+ * The failure of a proxy to open a tunnel. It has a code as a socket's error does, so that each client treats it as a
+ * server that is out of reach.
+ */
 export class ProxyFailure extends Error {
   readonly code = 'ECONNREFUSED';
 }

@@ -67,7 +67,7 @@ export function trustOf(given = NONE): SecureContext {
 }
 
 export interface Identity {
-  /** It is empty for an IP address, which TLS does not allow here. */
+  /** The server name for SNI. Empty for an IP address, which SNI does not allow. */
   readonly servername: string;
   readonly checkServerIdentity: (name: string, certificate: PeerCertificate) => Error | undefined;
 }
