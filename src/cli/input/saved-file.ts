@@ -13,7 +13,10 @@ export const STANDARD_INPUT = '-';
 /** A longer file was probably named by mistake, and a device such as /dev/urandom has no end. */
 const FILE_BYTES_MAX = 1 * MiB;
 
-/** It accepts the AWS CLI's file:// before a path. */
+/**
+ * Returns the absolute path of a file argument, or undefined for standard input. It accepts the AWS CLI's file://
+ * before a path.
+ */
 export const pathOfFile = (file: string): string | undefined =>
   file === STANDARD_INPUT ? undefined : resolve(expandHome(file.replace(/^file:\/\//, '')));
 

@@ -63,7 +63,7 @@ export async function askPassphrase({ output }: KeyContext, question: string): P
 
 /** The places of a pool where a key file must not lie. */
 interface PoolPlaces {
-  /** Those of its disks and witnesses. */
+  /** The directories of the pool's disks and witnesses. */
   readonly directories: readonly string[];
   readonly mountpoint?: string | null;
 }
@@ -169,7 +169,7 @@ export async function readPassword(
 export const REMEMBER_HELP =
   "store the key file's path in the pool's definition, so that later commands need no --key-file";
 
-/** These paths name something else in each process. */
+/** Matches the paths that name something else in each process. */
 const PER_PROCESS_PATH = /^\/(dev\/(fd\/|stdin$)|proc\/)/;
 
 /**

@@ -22,7 +22,7 @@ import { type Work, type WithPoolOptions, withPool } from './with-pool.js';
 export interface Session extends Context {
   /** The session itself, for a command that takes it apart. */
   readonly context: Session;
-  /** It is empty if the command names no pool. */
+  /** The name of the pool. Empty if the command names no pool. */
   readonly pool: string;
   /** In a cluster: which partitions a definition concerns, unless the daemon decides that. */
   readonly partitions?: 'all' | 'one' | undefined;
@@ -32,7 +32,7 @@ export interface Session extends Context {
   readonly part?: { readonly partition: number; readonly fields?: Fields | undefined };
   /** While a command runs for one value of an option after another: which run this is. */
   readonly turn?: { readonly isFirst: boolean; readonly isLast: boolean; readonly all: Invocation['turns'] };
-  /** Such as "disk add". */
+  /** The command's full name, such as "disk add". */
   readonly title: string;
   /** The verb as it was typed, which may be an alias. */
   readonly typedVerb: string | undefined;
@@ -66,7 +66,7 @@ type Action<T extends Takes> = (session: Session, given: Given<T>) => Promise<un
 export type Declared = (parent: Command, context: Context, hidden?: boolean) => Command;
 
 /**
- * These verbs never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help
+ * The verbs that never open a pool. They accept `--key-file`, so that a script can pass it to all verbs, but their help
  * omits it.
  */
 const VERBS_WITHOUT_KEY = [

@@ -22,7 +22,7 @@ import { exitCodeOf, exitCodes } from './exit-codes.js';
 import type { Cluster } from './partitions.js';
 import { closing, type OpenedPool, withPool, type WithPoolOptions } from './with-pool.js';
 
-/** It gets the session of one partition, or that of the command itself. */
+/** Shows a command's result for one pool. It gets the session of one partition, or that of the command itself. */
 export type Show = (session: Session, client: Client, opened: OpenedPool) => Promise<unknown>;
 
 interface Layout {

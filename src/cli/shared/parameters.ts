@@ -12,11 +12,11 @@ import { nowSeconds } from './values.js';
  * the admin table.
  */
 export type ClusterName =
-  /** It stands for all partitions. */
+  /** The cluster's name stands for all partitions. */
   | 'whole'
   /** The result is a file, a stream or a point of one partition, so the name is refused. */
   | 'refused'
-  /** It stands for partition 0. */
+  /** The cluster's name stands for partition 0. */
   | 'first';
 
 export interface Parameter {
@@ -30,7 +30,7 @@ export interface Parameter {
    * is `refused`. Of any other option, the last value counts.
    */
   readonly repetition?: 'each' | 'refused';
-  /** It is a path in a pool, whose bytes need not be UTF-8. */
+  /** Set if the value is a path in a pool, whose bytes need not be UTF-8. */
   readonly inPool?: true;
   /** Converts the value, if there is one. @throws OperatingError EINVAL */
   readonly parse?: (value: never, option: string) => unknown;
@@ -42,9 +42,9 @@ export interface Parameter {
   readonly local?: true;
   /** The option takes the place of the path that follows `[POOL]`. The pool must then be given. */
   readonly replacesPath?: true;
-  /** With this option, the name of a cluster has another meaning. */
+  /** What the name of a cluster means with this option, if that differs from its usual meaning. */
   readonly clusterName?: ClusterName;
-  /** It is the command's own `--all`, which the name of a cluster implies. */
+  /** Set if the option is the command's own `--all`, which the name of a cluster implies. */
   readonly meansCluster?: true;
 }
 

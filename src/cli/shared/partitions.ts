@@ -12,10 +12,16 @@ import type { Context } from './context.js';
 import type { ClusterName } from './parameters.js';
 import { askDaemon } from './with-pool.js';
 
-/** These act on the entire cluster, so the name of a partition must not reach them as that of the cluster. */
+/**
+ * Matches the commands that act on the entire cluster. The name of a partition must not reach them as that of the
+ * cluster.
+ */
 const NEEDS_CLUSTER = /^(init|destroy|import|cluster)\b/;
 
-/** These must also work while the node gives no answer: they report that themselves, or use this machine's files. */
+/**
+ * Matches the commands that must also work while the node gives no answer: they report that themselves, or use this
+ * machine's files.
+ */
 const WORKS_WITHOUT_NODE = /^(status|events|audit|alert|settings)\b/;
 
 /**
@@ -31,7 +37,7 @@ export function ignoreNoScope(thrown: unknown): undefined {
 export interface Cluster {
   readonly cluster: string;
   readonly partitions: number;
-  /** It is unknown while the node is not running. */
+  /** Whether the cluster's name stands for all partitions or for one. Unknown while the node is not running. */
   readonly scope: 'all' | 'one' | 'unknown';
   readonly fans_out?: boolean | undefined;
 }

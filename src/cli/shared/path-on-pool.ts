@@ -27,7 +27,7 @@ export const ON_POOL = {
 } as const;
 
 interface PathOnPool extends OpenedPool {
-  /** That of the command, or of one partition. */
+  /** The session of the command, or of one partition. */
   readonly session: Session;
   readonly client: Client;
   readonly pool: string;

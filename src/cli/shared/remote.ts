@@ -20,7 +20,7 @@ export function remotePools(output: Output, endpoint: string): (pool: string | u
       api.call<R['verb']>(verb, fields as never, { task });
     return { request, close: () => undefined };
   };
-  // This checks the URL before it is used below.
+  // The call checks the URL before it is used below.
   connect(undefined);
   const { protocol, hostname } = new URL(endpoint);
   if (protocol === 'http:' && !isLoopbackHost(hostname)) {

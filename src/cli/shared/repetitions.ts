@@ -9,7 +9,7 @@ import type { Parameter } from './parameters.js';
 const TURNS_MAX = 1000;
 
 interface Mention {
-  /** Such as `--owner` or `--no-owner`. */
+  /** The option as it was given, such as `--owner` or `--no-owner`. */
   readonly flag: string;
   readonly value: string | undefined;
   readonly isVariadic: boolean;

@@ -76,7 +76,10 @@ interface Source {
   readonly limit?: number | undefined;
 }
 
-/** It shows the progress of a transfer, and why a request is repeated. */
+/**
+ * Runs a function with a reader of a backup's destination. It shows the progress of a transfer, and why a request is
+ * repeated.
+ */
 export async function withReader<T>(
   session: Session,
   { from, backupKeyFile, limit }: Source,

@@ -77,7 +77,9 @@ function printCopies({ output, pool }: Session, { backups, replicas }: CopiesRep
   }
 }
 
-/** This process contacts the destination itself, so a new machine needs no pool yet. */
+/**
+ * Lists the points at a destination. This process contacts the destination itself, so a new machine needs no pool yet.
+ */
 async function pointsAt(session: Session, address: string, file: string | undefined): Promise<PointReport[]> {
   const found = await accessTo(session, address, file);
   if (found.address !== address) {

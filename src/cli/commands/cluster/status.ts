@@ -65,7 +65,9 @@ export const status = remoteCommand('status', "show a cluster's disks, nodes, le
 });
 
 interface PartitionHealth extends PartitionReport, Pick<StatusReport, 'backups' | 'replicas' | 'targets'> {
-  /** It is `unknown` unless the command runs on a running node and the partition has a leader. */
+  /**
+   * The partition's health. It is `unknown` unless the command runs on a running node and the partition has a leader.
+   */
   readonly health: PoolHealth;
   readonly problems: readonly string[];
   readonly used_bytes: number | null;

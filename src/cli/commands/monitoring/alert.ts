@@ -203,9 +203,9 @@ With --all, every node sends one.`,
     const failed = results.filter(({ error }) => error !== null).length;
     if (failed > 0) refuse('EIO', `the test message did not reach ${plural(failed, 'receiver')}`);
   }),
-  // This is the ExecStopPost= command of a pool's service. It records a failure and exits at once, because systemd
-  // starts the next daemon only afterwards. A second process delivers the alert, and the unit's KillMode=process lets
-  // it live on.
+  // The next command is the ExecStopPost= command of a pool's service. It records a failure and exits at once, because
+  // systemd starts the next daemon only afterwards. A second process delivers the alert, and the unit's
+  // KillMode=process lets it live on.
   command('service-ended', "report the failure of a pool's service; its systemd unit runs this", {
     takes: { ...POOL, '--deliver': 'deliver the pending alerts, unless a daemon does' },
     help: `

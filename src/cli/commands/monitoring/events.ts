@@ -72,7 +72,7 @@ async function storedEvents(folders: Folders, name: string): Promise<NewEvents> 
   let known: Awaited<ReturnType<typeof readEventState>> | undefined;
   return async () => {
     const found = await stat(eventFile(folders, pool)).catch(ignoreFailure);
-    // This ends the command if the pool was destroyed.
+    // Reading the definition ends the command if the pool was destroyed.
     if (found === undefined) await readDefinition(folders, name);
     const current = `${found?.ino} ${found?.mtimeMs} ${found?.size}`;
     if (current === version) return [];

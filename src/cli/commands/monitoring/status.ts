@@ -221,7 +221,7 @@ function print(output: Output, report: StatusReport): void {
     output.line();
   }
   printDisks(output, report);
-  // This only keeps the same text from being printed twice.
+  // The filter only keeps the same text from being printed twice.
   const unreported = report.disks.filter(
     ({ reason }) => reason !== null && !messages.some((message) => message.includes(reason)),
   );

@@ -63,8 +63,8 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
   await forgetPorts(folders, port, consolePort);
   const mountpoint = given.mountpoint === undefined ? join(homedir(), 'ostraka') : resolve(given.mountpoint);
   await mkdir(mountpoint, { recursive: true }).catch((error: NodeJS.ErrnoException) => {
-    // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in
-    // the way.
+    // Such an error comes from the mount of a killed daemon, which mounting cleans up. Mounting also reports anything
+    // else that is in the way.
     if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
   });
   const launched = await mountPool(context, DEMO, mountpoint, [], 'foreground with log file');

@@ -7,7 +7,7 @@ import { readDefinition } from '../../../pool/config/pool-definition.js';
 import type { Context } from '../../shared/context.js';
 import { withPool, type Work } from '../../shared/with-pool.js';
 
-/** It warns if the daemon may go on scrubbing. */
+/** Turns off the scrubs that the pool's preset interval starts. It warns if the daemon may go on scrubbing. */
 export async function endPresetScrubs(context: Context, pool: string): Promise<void> {
   const { folders, output } = context;
   const { settings, synced, cluster } = await readDefinition(folders, pool);

@@ -7,7 +7,7 @@ import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, POOL, onlyOne } from '../../shared/parameters.js';
 
 const POLL_MS = 250;
-/** These failures end when a leader or etcd returns. */
+/** The errors that end when a leader or etcd returns. */
 const TRANSIENT_CODES: ReadonlySet<string> = new Set<ErrnoName>([
   'EAGAIN',
   'ECONNRESET',

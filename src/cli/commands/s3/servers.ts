@@ -209,7 +209,10 @@ new token replaces the previous one, and is shown only once.`,
   }),
 ]);
 
-/** This machine's definition may be older than the settings that a cluster shares, so those come from etcd. */
+/**
+ * Returns the pool's S3 settings. This machine's definition may be older than the settings that a cluster shares, so
+ * those come from etcd.
+ */
 async function readS3Settings({ s3: own = S3.defaults(), cluster }: PoolDefinition): Promise<S3Settings> {
   if (cluster === undefined) return own;
   const { connectEtcd } = await import('../../../cluster/etcd/connect.js');

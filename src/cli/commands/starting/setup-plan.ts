@@ -218,7 +218,10 @@ async function usualKeyFile({ folders, output }: Context, pool: string, present:
   return successor.path;
 }
 
-/** It never changes a backup, because another retention would delete its points. */
+/**
+ * Plans the setup step that defines a daily backup. It never changes a backup, because another retention would delete
+ * its points.
+ */
 async function backupStep(session: Session, answers: Answers, present: Present['backups']): Promise<Step> {
   const { name, backup, backupKeyFile } = answers;
   const title = 'Back up every day';
