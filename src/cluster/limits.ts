@@ -15,9 +15,12 @@ export const ETCD_GRACE_MS = 300;
  * long. At the usual lease, a node's renewals make that unnecessary.
  */
 export const ETCD_WATCH_PROBE_MS = 1200;
-/** Replaces that in the processes on whose watches no failover depends. */
+/** How long a member may be silent before it is probed, in the processes on whose watches no failover depends. */
 export const ETCD_PATIENT_PROBE_MS = 5000;
-/** It probes this often in any case, because a member whose disk hangs still passes renewals on. */
+/**
+ * The longest interval between probes of a member of etcd. The client probes this often in any case, because a member
+ * whose disk hangs still passes renewals on.
+ */
 export const ETCD_PROBE_INTERVAL_MS_MAX = 10_000;
 /** How often the client looks whether such a probe is due. */
 export const ETCD_WATCH_CHECK_MS = 500;
@@ -60,8 +63,8 @@ export const LOG_ETCDS_REREAD_MS = 5000;
 /** A leader whose log is in a further etcd checks this often that the first one has not gone back in time. */
 export const STAMP_CHECK_MS = 2000;
 /**
- * Such a leader asks the first etcd about the accounts at least this often. A change waits twice as long if a further
- * etcd is down.
+ * A leader whose log is in a further etcd asks the first etcd about the accounts at least this often. A change waits
+ * twice as long if a further etcd is down.
  */
 export const ACCOUNTS_TRUST_MS = 1500;
 /** A client reads the file that lists etcd's members this often. */

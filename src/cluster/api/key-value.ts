@@ -21,6 +21,7 @@ export type Operation =
   | { readonly delete: string; readonly end?: string }
   | { readonly get: string; readonly end?: string; readonly limit?: number };
 
+/** The result of a transaction in etcd. */
 export interface Outcome {
   /** False if a condition did not hold, in which case nothing was done. */
   readonly succeeded: boolean;
@@ -107,7 +108,10 @@ export interface KeyValueStore {
 export interface LogEtcdRecord {
   readonly name: string;
   readonly endpoints: readonly string[];
-  /** They may include one that is not published yet. The etcd of a published partition never changes. */
+  /**
+   * The partitions whose logs this etcd holds. They may include one that is not published yet. The etcd of a published
+   * partition never changes.
+   */
   readonly partitions: readonly number[];
 }
 

@@ -17,10 +17,10 @@ export const SETTINGS_PREFIX = `${REGISTRY_PREFIX}settings/`;
 
 /** `cluster init` tries etcd with this key, and removes it again. */
 export const TRIAL_KEY = 'trial';
-/** This key never has a value. */
+/** A key that never has a value. */
 export const UNUSED_KEY = 'unused';
 
-/** These keys exist in a cluster that `cluster create` has made. */
+/** The key of the list of hosts. It and the next four exist in a cluster that `cluster create` has made. */
 export const HOSTS_KEY = 'hosts/list';
 export const HOSTS_PREFIX = 'hosts/';
 export const HOSTS_LOCK_KEY = 'hosts/lock';
@@ -42,7 +42,7 @@ export const witnessPrefix = (partition: number): string => `${partitionPrefix(p
 /** Returns the partition in whose etcd a key is. The shared keys are with partition 0, in the first etcd. */
 export const partitionOfKey = (key: string): number => Number(/^partitions\/(\d+)\/(?!new$)/.exec(key)?.[1] ?? 0);
 
-/** These keys exist only in a further etcd. */
+/** The key that announces a change of the accounts. It and the next three exist only in a further etcd. */
 export const ACCOUNTS_NOTICE_KEY = 'accounts';
 export const FENCES_PREFIX = 'fences/';
 export const fenceKey = (partition: number): string => `${FENCES_PREFIX}${partition}`;

@@ -11,6 +11,7 @@ import { asUtf8, decodeText, decodeWestern, trimInvisible } from '../../base/val
 import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_REREAD_MS } from '../limits.js';
 
+/** The certificates and the login with which this machine connects to etcd. */
 export interface Access {
   /** Without a CA file, the system's authorities are trusted. */
   readonly tls: Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined>> | undefined;
@@ -86,7 +87,7 @@ export class Credentials {
     return new Credentials(settings, await readAccess(settings), clock, log);
   }
 
-  /** It is another object once a file has changed. */
+  /** The present certificates and password for etcd. The result is another object once a file has changed. */
   get access(): Access {
     return this.#access;
   }

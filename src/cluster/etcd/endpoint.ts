@@ -75,7 +75,7 @@ export class Endpoint {
   readonly #clients = new Map<string, Client>();
   /** Each function ends one call that is in progress. */
   readonly #running = new Set<(reason: string) => void>();
-  /** Those of them that end a watch. */
+  /** The subset of those functions that end a watch. */
   readonly #watches = new Set<(reason: string) => void>();
   #token: Promise<string | undefined> | undefined;
   #idleRenewals: { readonly stream: RenewalStream; readonly cancelExpiry: Cancel } | undefined;

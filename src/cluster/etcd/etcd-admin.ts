@@ -12,7 +12,7 @@ export type { Member };
 export interface MemberSpace {
   readonly fileBytes: number;
   readonly usedBytes: number;
-  /** This member has raised the alarm NOSPACE. */
+  /** True if this member has raised the alarm NOSPACE. */
   readonly isFull: boolean;
 }
 

@@ -14,7 +14,7 @@ export interface LeadershipOptions {
   readonly partition: number;
   /** The create revision of the partition's leader key. */
   readonly revision: number;
-  /** It replaces the condition on that key, in an etcd that does not have the key. */
+  /** A condition that replaces the one on the leader key, in an etcd that does not have the key. */
   readonly guard?: Condition;
   readonly clock: Clock;
 }

@@ -71,13 +71,14 @@ export interface KeyValue {
 
 export interface Member {
   id: string;
-  /** It is empty until the member has started. */
+  /** The member's name. Empty until the member has started. */
   name: string;
   peerUrls: string[];
   clientUrls: string[];
   isLearner: boolean;
 }
 
+/** The response of each gRPC method, by the method's name. */
 export interface Responses {
   'KV/Range': { header: { revision: string }; kvs: KeyValue[] };
   'KV/Txn': { header: { revision: string }; succeeded: boolean; responses: { range: { kvs: KeyValue[] } | null }[] };
@@ -101,7 +102,7 @@ export interface Responses {
     dbSize: string;
     dbSizeInUse: string;
     leader: string;
-    /** They include the alarms of all members. */
+    /** The errors that the member reports. They include the alarms of all members. */
     errors: string[];
   };
   'Maintenance/Defragment': object;

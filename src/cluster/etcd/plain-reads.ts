@@ -4,6 +4,7 @@
  */
 import type { Condition, Operation, Outcome, StoredValue } from '../api/key-value.js';
 
+/** An operation of a transaction that only reads. */
 export type Read = Extract<Operation, { readonly get: string }>;
 
 /** Reads at a revision. With revision 0 the read is linearizable, and tells the present revision. */

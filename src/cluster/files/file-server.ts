@@ -42,8 +42,8 @@ const helloSchema = v.object({
   devices: v.boolean(),
 });
 /**
- * Their success reveals nothing. A write only fills a buffer, and the `close` or `fsync` that acknowledges it is
- * confirmed.
+ * The calls that are answered without a confirmation of the leadership, because their success reveals nothing. A write
+ * only fills a buffer, and the `close` or `fsync` that acknowledges it is confirmed.
  */
 const UNCONFIRMED: ReadonlySet<string> = new Set(['hello', 'write', 'release']);
 const OTHER_VERSION = 'the mount and the leader run different versions of Ostraka';

@@ -78,6 +78,7 @@ export interface ChangingCalls {
 
 export type FileCalls = RepeatableCalls & ChangingCalls;
 
+/** The leader's answer to a call of a mount: a result, an error, or a request to call again. */
 export type Answer =
   | { readonly ok: unknown }
   | { readonly code: ErrnoName; readonly message: string }

@@ -31,6 +31,7 @@ import { configureStore } from './machine/pools.js';
 const placeSchema = v.object({ host: hostEntries.host, port: hostEntries.port });
 /** `from` is the place in etcd's list. */
 const moveSchema = v.object({ id: hostEntries.id, from: placeSchema, to: placeSchema });
+/** A change of a host's address. */
 export type Move = v.InferOutput<typeof moveSchema>;
 
 export async function pendingMoves({ files }: Host): Promise<Move[]> {

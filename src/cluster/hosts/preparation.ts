@@ -54,6 +54,7 @@ export interface WantedHost extends Place {
   readonly plan?: HostList['plan'];
 }
 
+/** The code and the disks of a host's store, with the warnings from preparing it. */
 export type Store = Pick<HostRecord, 'code' | 'disks'> & { readonly warnings: readonly string[] };
 
 const nowMs = (): number => systemClock.now().seconds * 1000;

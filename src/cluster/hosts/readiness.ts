@@ -46,7 +46,10 @@ export function checkEtcdStarts(connection: Connection): Promise<void> {
   });
 }
 
-/** These warnings need no member of etcd, so a command can print them before it waits for a majority. */
+/**
+ * Returns the warnings about the installed release of etcd. They need no member of etcd, so a command can print them
+ * before it waits for a majority.
+ */
 export async function releaseWarnings(host: Host): Promise<string[]> {
   if (!(await hasEtcdData(host))) return [];
   // The supervisor reports a missing etcd, and may have another PATH.
@@ -114,6 +117,7 @@ export function awaitServices(
   });
 }
 
+/** Describes a wait for a pool, with the progress of its running job or else its problems. */
 export function waitingFor(what: string, { pool, jobs, problems }: StatusReport): Waiting {
   const job = jobs.find(({ kind, state }) => ['heal', 'drain', 'scrub'].includes(kind) && state === 'running');
   const detail = job

@@ -95,7 +95,7 @@ class Supervisor {
   readonly tasks: readonly Task[];
   admission: Server | undefined;
   lease: Lease | undefined;
-  /** Those of an encrypted cluster, once a command or a stored key has unlocked it. */
+  /** The keys of an encrypted cluster, once a command or a stored key has unlocked it. */
   keys: PoolKeys | undefined;
   /** Lets the member of etcd reach the others under their former addresses (README.md). */
   proxy: TunnelProxy | undefined;

@@ -26,6 +26,7 @@ const recordSchema = v.union([
   v.object({ base: v.nullable(runSchema), newest: v.nullable(runSchema) }),
 ]);
 
+/** A copy of a partition's index in the stores, behind which the log is trimmed. */
 export interface Checkpoint {
   /** A full run, and the increments that continue it. */
   readonly runs: readonly Run[];
@@ -38,6 +39,7 @@ export interface Checkpoint {
   readonly incremental: boolean;
 }
 
+/** A checkpoint with the revision of its record in etcd. */
 export interface RecordedCheckpoint extends Checkpoint {
   readonly revision: number;
 }

@@ -44,7 +44,7 @@ export interface FullEtcdHandler {
 
 export interface LeaderOptions extends CheckpointerOptions, LedLog {
   readonly marks: Pick<HighWaterMarks, 'begin' | 'close'>;
-  /** Without it, the log does not open while etcd is full. */
+  /** Handles a full etcd. Without it, the log does not open while etcd is full. */
   readonly whenFull?: FullEtcdHandler | undefined;
 }
 

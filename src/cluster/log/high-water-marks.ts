@@ -37,7 +37,7 @@ export interface MarksOptions extends CheckedLogSource {
   /** The stores that may have marks. */
   readonly addresses: readonly string[];
   readonly membership: Pick<Membership, 'm' | 'members'>;
-  /** It must be fenced by the leadership. */
+  /** Connects to a store. The connection must be fenced by the leadership. */
   readonly connect: ConnectStore;
   readonly clock: Clock;
 }

@@ -37,7 +37,10 @@ export class HistoryCompactor {
     this.#options = options;
   }
 
-  /** It never rejects. @param logBytes the size of the log since its beginning */
+  /**
+   * Compacts etcd's history up to a revision. It never rejects.
+   * @param logBytes the size of the log since its beginning
+   */
   compact(revision: number, logBytes: number): Promise<void> {
     const last = { revision, logBytes, atMs: this.#options.clock.monotonicMs() };
     this.#pending = { first: this.#pending?.first ?? last, last };

@@ -59,7 +59,7 @@ export const manifestSchema = v.object({
   parts: integer(1),
   bytes: integer(0),
   rows: integer(0),
-  /** Those of the rows that stand for a deletion. */
+  /** The number of rows that stand for a deletion. */
   deletions: v.optional(integer(0), 0),
   /** When the index had this state, in seconds since 1970. */
   seconds: integer(0, 2 ** 37),
@@ -75,8 +75,11 @@ export const runSchema = v.object({
 });
 
 export type StoredPoint = v.InferOutput<typeof pointSchema>;
+/** The record in etcd of the point that a partition's log has reached. */
 export type Head = v.InferOutput<typeof headSchema>;
+/** The description of a run of a checkpoint: the point that it reaches, its level and its size. */
 export type Manifest = v.InferOutput<typeof manifestSchema>;
+/** A run of a checkpoint: its manifest, and the stores that hold a copy. */
 export type Run = v.InferOutput<typeof runSchema>;
 
 export function storedPoint({ position, epoch, chain }: LogPoint): StoredPoint {

@@ -56,13 +56,16 @@ export const UNTRIMMED_RUNS = 4;
  */
 export const MERGE_RUNS = 32;
 /**
- * This many of the newest runs of each level are not merged, so a replica that was away reads little that it already
- * has.
+ * How many of the newest runs of each level are left unmerged, so that a replica that was away reads little that it
+ * already has.
  */
 export const UNMERGED_RUNS = 4;
 /** The increments are merged into the full run when more than this share of all rows are deletions. */
 export const DELETED_SHARE_MAX = 1 / 3;
-/** That merge leaves out younger increments, because a replica that lacks one of its rows must load the whole index. */
+/**
+ * The least age of an increment that is merged into the full run. Younger ones are left out, because a replica that
+ * lacks one of its rows must load the whole index.
+ */
 export const FULL_MERGE_AGE_SECONDS = 3600;
 /**
  * The whole index is written again after this many attempts to read the runs of a merge, or if merges leave this many

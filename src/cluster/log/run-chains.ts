@@ -4,8 +4,9 @@
 import { compareStored, type Run } from './layout.js';
 import { DELETED_SHARE_MAX, FULL_MERGE_AGE_SECONDS, MERGE_RUNS, UNMERGED_RUNS } from './limits.js';
 
+/** A planned merge of runs of a checkpoint. */
 export interface Merge {
-  /** They are consecutive. */
+  /** The runs to merge, which are consecutive. */
   readonly runs: readonly Run[];
   readonly level: number;
 }

@@ -28,12 +28,13 @@ import {
 } from './layout.js';
 import { BATCH_OVERHEAD_BYTES, INCREMENT_LOG_BYTES_MAX, INCREMENT_ROWS_MAX } from './limits.js';
 
-/** Both are undefined unless the pool is encrypted. */
+/** The ciphers for the log and for exports. Both are undefined unless the pool is encrypted. */
 export interface Ciphers {
   readonly log: MessageCipher | undefined;
   readonly export: MessageCipher | undefined;
 }
 
+/** What is needed to read and write the runs of a checkpoint in the stores. */
 export interface RunAccess {
   readonly poolId: string;
   readonly connect: ConnectStore;
@@ -60,6 +61,7 @@ const DELETED = Buffer.alloc(0);
 const ownerOf = (poolId: string, { from }: Pick<Run, 'from'>): string =>
   from === undefined ? poolId : `${poolId}+${from.chain}`;
 
+/** Throws ECANCELED if the work was aborted. */
 export function checkSignal({ signal }: Pick<RunAccess, 'signal'>): void {
   if (signal?.aborted === true) throw new OperatingError('ECANCELED', 'the work on the checkpoint was cancelled');
 }

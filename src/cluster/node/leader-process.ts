@@ -31,7 +31,10 @@ export class LeaderProcess {
   readonly #child: ChildProcess;
   #serves = false;
   #failure: OperatingError | undefined;
-  /** It is counted in timer ticks, so a pause of this process does not count against the daemon. */
+  /**
+   * How long the daemon has been silent. It is counted in timer ticks, so a pause of this process does not count
+   * against the daemon.
+   */
   #silentMs = 0;
 
   constructor({ keys, silenceMs, hasForeignStores }: LeaderProcessOptions) {

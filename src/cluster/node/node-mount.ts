@@ -139,7 +139,7 @@ export class NodeMount {
       new LeaderLink({ peers, partition: cluster.partition, node: cluster.node.name, readOnly, setId, devices }),
     );
     this.#closers.push(() => peers.close());
-    // This fails sooner than a call of the mount would, and says why.
+    // A trial connection fails sooner than a call of the mount would, and says why.
     await this.#retryIfUnattended(async () => {
       const socket = await peers.connect(cluster.partition, FILES_SERVICE);
       socket.destroy();

@@ -44,8 +44,8 @@ const SETTLE_MS = 3000;
  */
 const REST_MS = { first: 1000, factor: 4, max: 600_000 } as const;
 /**
- * It rests only this long before it may take a partition that has no leader. No working leader hands over to it until
- * the rest ends.
+ * The longest that a node rests after a failure before it may take a partition that has no leader. No working leader
+ * hands over to the node until the rest ends.
  */
 const VACANT_REST_MS_MAX = 30_000;
 /** A daemon that served this long ends a series of failures. */
@@ -352,5 +352,8 @@ export class PartitionRole {
   }
 }
 
-/** It is a function, because TypeScript would assume that an earlier test of the signal still holds after an await. */
+/**
+ * Returns true if the node's session has ended. It is a function because TypeScript would assume that an earlier test
+ * of the signal still holds after an await.
+ */
 const hasEnded = (session: NodeSession): boolean => session.ended.aborted;

@@ -10,6 +10,7 @@ import { takeLocalLock } from './partition/local-lock.js';
 
 const RETRY_MS = 1000;
 
+/** A handle on a replica that follows a partition's log. */
 export interface Following {
   readonly caughtUp: boolean;
   readonly failure: string | undefined;

@@ -100,6 +100,7 @@ function resultOf(answer: Answer): unknown {
     : new ObjectError(reason, message, hint);
 }
 
+/** A typed function that calls a method of another partition's leader by its name. */
 export type Calling<M extends Methods<M>> = <Name extends keyof M>(
   name: Name,
   argument: Parameters<M[Name]>[0],

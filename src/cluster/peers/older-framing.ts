@@ -1,8 +1,8 @@
 /**
- * This file exists only so that a cluster can be upgraded one process at a time from a release without `MessageStream`.
- * There a message is its length, for a mount the number of its call (4 bytes each, big endian), and the payload. A
- * connection begins in that form, and each end leaves it as soon as the other has sent a line or KNOWS_LINES. Both
- * forms are always read, so a later release can drop this file.
+ * The older framing of messages between peers. This file exists only so that a cluster can be upgraded one process at a
+ * time from a release without `MessageStream`. There a message is its length, for a mount the number of its call (4
+ * bytes each, big endian), and the payload. A connection begins in that form, and each end leaves it as soon as the
+ * other has sent a line or KNOWS_LINES. Both forms are always read, so a later release can drop this file.
  */
 import { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';

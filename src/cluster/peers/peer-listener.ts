@@ -34,7 +34,7 @@ export interface PeerListenerOptions {
   /** The cluster's secret, of 32 to 256 bytes. */
   readonly secret: Uint8Array;
   readonly socketOf: SocketOf;
-  /** Without it, the node sends no heartbeats. */
+  /** The interval between heartbeats. Without it, the node sends no heartbeats. */
   readonly heartbeatMs?: number;
   readonly log: Log;
   readonly clock: Clock;

@@ -22,7 +22,10 @@ export interface PeersOptions {
   /** The name of this node. */
   readonly self: string;
   readonly secret: Uint8Array;
-  /** Without it, this node's own partitions are reached through its peer listener. */
+  /**
+   * Returns the Unix socket at which this node serves a partition. Without it, this node's own partitions are reached
+   * through its peer listener.
+   */
   readonly socketOf?: SocketOf | undefined;
   readonly clock?: Clock | undefined;
 }

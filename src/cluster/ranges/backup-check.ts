@@ -6,7 +6,11 @@ import { intersection, overlaps, reassigned, type KeySpan, type Layout } from '.
 import { refuse } from '../../base/errors.js';
 import type { RangeContext } from './protocol.js';
 
-/** It names all causes at once, because `--force` overrides them all. @throws OperatingError EPERM */
+/**
+ * Refuses a move that would leave keys without a backup, or stop one. It names all causes at once, because `--force`
+ * overrides them all.
+ * @throws OperatingError EPERM
+ */
 export async function checkBackups(
   { call }: RangeContext,
   layout: Layout,

@@ -69,7 +69,7 @@ export class BucketRanges {
     this.store = wholeStore(this.#context);
   }
 
-  /** It precedes all other calls. */
+  /** Loads the layouts, and starts the task that attends to moves. It must precede all other calls. */
   async start(): Promise<void> {
     const { dependencies, layouts } = this.#context;
     await layouts.load();

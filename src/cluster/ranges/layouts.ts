@@ -16,6 +16,7 @@ import type { Leadership } from '../api/leadership.js';
 import { partitionIn, type BucketMap } from '../partitions/bucket-map.js';
 import { BACKOFF } from './limits.js';
 
+/** A bucket's layout with its revision in the bucket map. */
 export interface Entry {
   readonly layout: Layout;
   readonly revision: number;
@@ -41,7 +42,7 @@ export class Layouts {
 
   constructor(private readonly options: LayoutsOptions) {}
 
-  /** It precedes the first request. */
+  /** Loads the layouts from the map of buckets. It must precede the first request. */
   async load(): Promise<void> {
     const { map, dependencies } = this.options;
     const names = new Map(dependencies.objects.buckets.all().map(({ name }) => [map.keyOf(name), name]));

@@ -63,6 +63,7 @@ async function listen(
   return () => [stop, stopPolling].forEach((end) => end());
 }
 
+/** Returns an outbox whose listeners to a bucket hear the events of all its partitions. */
 export function wholeOutbox(context: RangeContext): Outbox {
   const own = context.dependencies.outbox;
   return {

@@ -172,6 +172,7 @@ function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext):
   };
 }
 
+/** Returns the object store that shows all keys of a split bucket, whichever partition has them. */
 export function wholeStore(context: RangeContext): api.ObjectStore {
   const own = context.dependencies.objects;
   const { call } = context;

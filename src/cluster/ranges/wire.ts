@@ -7,15 +7,17 @@ import { errorOf, failureOf, type Failure } from '../../frontend/s3/remote/failu
 import type { ClassSet } from '../../engine/namespace/transactions/class-set.js';
 import type { RangeCalls } from './protocol.js';
 
+/** A call to another partition: the method's name and its argument. */
 export interface Question {
   readonly name: keyof RangeCalls;
   readonly argument: unknown;
 }
 
+/** The result of a call to another partition, with the names of its storage classes, or the failure. */
 export type Answer =
   { readonly value: unknown; readonly classes: ReadonlyMap<number, string> } | { readonly failure: Failure };
 
-/** These must not run twice. */
+/** The calls that must not run twice. */
 export const UNREPEATABLE: ReadonlySet<keyof RangeCalls> = new Set([
   'add',
   'restore',
@@ -42,6 +44,7 @@ export const RANKS: Partial<Record<keyof RangeCalls, number>> = {
   putPart: 1,
 };
 
+/** Awaits the result of a call, and converts it or its failure for another partition. */
 export async function answerOf(result: Promise<unknown>, classes: ClassSet): Promise<Answer> {
   try {
     return { value: await result, classes: new Map(classes.all().map(({ number, name }) => [number, name])) };

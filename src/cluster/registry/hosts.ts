@@ -13,7 +13,7 @@ import { decodeRecord, LEASE_SECONDS } from './records.js';
 
 /** A host that rewrites the list keeps the fields that it does not know. */
 export const hostEntries = {
-  /** It is also the serial number of the host's certificates, and the id of its key for the stores. */
+  /** The host's id. It is also the serial number of the host's certificates, and the id of its key for the stores. */
   id: uuid,
   name: v.string(),
   host: v.string(),
@@ -30,9 +30,9 @@ const hostSchema = v.looseObject({
   state: v.picklist(['active', 'leaving', 'removed']),
   /** The host whose place it takes. */
   replaces: v.optional(uuid),
-  /** Its `cluster join` has not ended. */
+  /** True while the host's `cluster join` has not ended. */
   joining: v.optional(v.boolean()),
-  /** Its store, as it was when the host joined. */
+  /** The code and the disks of the host's store, as they were when the host joined. */
   code: v.string(),
   disks: v.array(v.string()),
 });
@@ -62,7 +62,7 @@ const hostStateSchema = v.object({
   health: v.string(),
   disks: v.array(hostDiskSchema),
   problems: v.array(v.string()),
-  /** Its release of etcd cannot join the present members. */
+  /** True if the host's release of etcd cannot join the present members. */
   cannotVote: v.optional(v.boolean()),
 });
 
@@ -70,10 +70,11 @@ export type HostRecord = v.InferOutput<typeof hostSchema>;
 export type HostList = v.InferOutput<typeof hostListSchema>;
 export type HostState = v.InferOutput<typeof hostStateSchema>;
 
+/** The list of a cluster's hosts, and what the running ones say about themselves. */
 export interface Hosts {
   readonly list: HostList;
   readonly revision: number;
-  /** Of the running hosts, by id. */
+  /** The states of the running hosts, by id. */
   readonly states: ReadonlyMap<string, HostState>;
 }
 
@@ -129,5 +130,6 @@ export function hostNamed(hosts: readonly HostRecord[], name: string, cluster: s
   );
 }
 
+/** Returns the hint that tells the operator when and how to recover the cluster. */
 export const recoveryStep = (cluster: string): string =>
   `Once all hosts that have their disks have joined, run: ostraka recover ${cluster}`;

@@ -54,7 +54,7 @@ function shiftAlongChain(registry: Registry, plan: Plan): boolean {
   return false;
 }
 
-/** This is the whole plan of release 0.2.0, and must stay equal to it. */
+/** Plans the leaders by single moves. This is the whole plan of release 0.2.0, and must stay equal to it. */
 function planSingleMoves(registry: Registry): Plan {
   const { config, nodes, alive, leaders, preferred } = registry;
   const running = runningNodes(registry);

@@ -8,7 +8,10 @@ import { partitionNames } from '../../pool/config/partition-name.js';
 import type { Registry } from './registry.js';
 import { etcdProblems, holderReports, type Machines } from './report.js';
 
-/** With this many for each host, the status of the largest cluster fits into one control message. */
+/**
+ * The most problems that are reported for each host. With this many, the status of the largest cluster fits into one
+ * control message.
+ */
 export const PROBLEMS_MAX = 5;
 /** The fewest members with which etcd survives a failure. */
 const MEMBERS_SAFE = 3;

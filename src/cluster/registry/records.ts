@@ -33,7 +33,7 @@ export const nodeSchema = v.object({
   zone: v.optional(v.string()),
   host: v.string(),
   port: integer(1, 65_535),
-  /** Those of the release with which it last joined or ran. */
+  /** The features of the release with which the node last joined or ran. */
   features: v.optional(v.array(v.string())),
 });
 

@@ -32,11 +32,13 @@ import {
   type RollbackRecord,
 } from './records.js';
 
+/** The record of a partition's leader, with the revision that identifies its leadership. */
 export interface Leader extends LeaderRecord {
   /** The revision that created the leader's key. It identifies the leadership. */
   readonly revision: number;
 }
 
+/** A cluster's configuration, nodes and leaders, as etcd has them at one revision. */
 export interface Registry {
   readonly revision: number;
   readonly config: ClusterConfig;

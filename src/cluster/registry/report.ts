@@ -59,7 +59,7 @@ function partitionReports(registry: Registry): PartitionReport[] {
   });
 }
 
-/** It never rejects. */
+/** Returns a report on each endpoint of etcd. It never rejects. */
 export async function readEtcdReports(kv: KeyValueStore): Promise<EtcdReport[]> {
   return (await kv.endpoints()).map(({ databaseBytes, ...rest }) => ({
     ...rest,

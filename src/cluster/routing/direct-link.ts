@@ -14,6 +14,7 @@ export interface TransferSockets {
   readonly body: Socket;
 }
 
+/** Opens direct transfers through this node's transfer workers. */
 export interface Transfers {
   /** Returns true if the leader of this partition should be offered a direct transfer now. */
   offers(partition: number): boolean;

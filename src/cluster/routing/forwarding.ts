@@ -47,7 +47,10 @@ export interface ForwardedResponse extends S3Response {
   readonly isFailure: boolean;
 }
 
-/** These describe the connection to the leader. The router's own server adds the date. */
+/**
+ * The headers of a response that are not relayed. They describe the connection to the leader. The router's own server
+ * adds the date.
+ */
 const NOT_RELAYED = new Set(['connection', 'keep-alive', 'date', ...Object.values(HOP_HEADERS)]);
 const READS = new Set(['GET', 'HEAD', 'OPTIONS']);
 

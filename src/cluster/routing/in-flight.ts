@@ -6,6 +6,7 @@
 import type { Limits, Refusals } from '../../frontend/s3/api/load.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 
+/** A request's slot among those that a router holds or forwards. */
 export interface Place {
   /** Moves the request out of the count of strangers. */
   verify(): void;

@@ -6,7 +6,10 @@ import { KiB } from '../../base/limits.js';
 
 /** A body up to this size is read first and sent with its headers. A longer one costs a round trip, but no memory. */
 export const SMALL_BODY_BYTES = 64 * KiB;
-/** The same for a connection that has had no verified request. All such connections share a few MiB. */
+/**
+ * The largest body that is read first and sent with its headers, on a connection that has had no verified request. All
+ * such connections share a few MiB.
+ */
 export const UNVERIFIED_BODY_BYTES = 8 * KiB;
 /** The head of a response. The largest repeats a request's headers and an object's metadata. */
 export const HEAD_BYTES_MAX = 256 * KiB;

@@ -38,12 +38,12 @@ export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partitio
   readonly compat?: Compat | undefined;
   readonly peers: Peers;
   readonly buckets: BucketLocator;
-  /** Without them, all content passes through the leaders. */
+  /** The node's direct transfers. Without them, all content passes through the leaders. */
   readonly transfers?: Transfers | undefined;
-  /** With this, the router serves the websites of buckets. */
+  /** The host names of websites. With this, the router serves the websites of buckets. */
   readonly websites?: WebsiteHosts | undefined;
   /**
-   * With this, the router serves the console. The function answers a request itself, or leaves it to the leader of
+   * The handler with which the router serves the console. It answers a request itself, or leaves it to the leader of
    * partition 0.
    */
   readonly console?: (request: ScreenedRequest) => Promise<S3Response | undefined>;

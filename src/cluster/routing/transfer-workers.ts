@@ -62,7 +62,7 @@ export class TransferWorkers implements Transfers {
   readonly #workers = new Map<number, Worker>();
   #transfers = 0;
   #lastId = 0;
-  /** It is infinite after `close`. */
+  /** The monotonic time until which no transfer is accepted. Infinite after `close`. */
   #pausedUntilMs = -Infinity;
 
   constructor(private readonly options: TransferWorkersOptions) {}

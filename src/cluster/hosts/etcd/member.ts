@@ -21,6 +21,7 @@ import { checkMayJoin, installedRelease } from './releases.js';
 import { checkUpgrade } from './upgrade.js';
 import { evensVotes, nextVoter, spareVoter, wantedMembers } from './vote-plan.js';
 
+/** Returns the member of etcd that has this host's peer URL. */
 export const memberOf = (members: readonly Member[], place: Place): Member | undefined =>
   members.find(({ peerUrls }) => peerUrls.includes(urlOf(place, 'etcdPeers')));
 
@@ -42,6 +43,7 @@ interface MemberChange {
   readonly leaves?: HostRecord | undefined;
 }
 
+/** Decides the next change of etcd's membership. */
 export function nextChange({ list, states }: Hosts, members: readonly Member[]): MemberChange {
   const active = activeHosts(list);
   const wanted = wantedMembers(active);

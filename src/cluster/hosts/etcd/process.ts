@@ -44,7 +44,7 @@ function etcdArguments(host: Host, release: Release, members: readonly Member[] 
     'data-dir': etcdFolder(host),
     'auto-compaction-retention': '5m',
     'enable-grpc-gateway': 'false',
-    // This is the most that the default election timeout allows, and spares an idle etcd a quarter of its work.
+    // The interval is the most that the default election timeout allows, and spares an idle etcd a quarter of its work.
     'heartbeat-interval': '200',
     // A write is durable in etcd's log. This only makes the commits of its database rarer.
     'backend-batch-interval': '500ms',

@@ -12,7 +12,7 @@ import { etcdFolder, type Host, updateFile } from '../machine/host.js';
 import { ETCD_SNAPSHOT_ENTRIES } from '../machine/limits.js';
 import { formatRelease, memberReleases, parseRelease, type Release, upgradeObstacle } from './releases.js';
 
-/** This is the default of etcd's --max-snapshots. */
+/** The number of snapshots that etcd keeps, which is the default of etcd's --max-snapshots. */
 const SNAPSHOTS_KEPT = 5;
 
 const notePath = (host: Host): string => join(dirname(etcdFolder(host)), 'release');

@@ -19,7 +19,7 @@ export interface Waiting {
   readonly advances?: boolean;
 }
 
-/** These errors pass when a service has started, or a leader is elected. */
+/** The errors that pass when a service has started, or a leader is elected. */
 const TRANSIENT_CODES: readonly ErrnoName[] = ['ENOTCONN', 'ECONNRESET', 'EBUSY', 'ETIMEDOUT'];
 
 export class Connection {

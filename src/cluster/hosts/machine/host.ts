@@ -28,6 +28,7 @@ export const PORT_OFFSETS = {
   etcd: ETCD_PORT_OFFSET,
   etcdPeers: 4,
 } as const;
+/** A service of a host that has a port of its own. */
 export type Service = keyof typeof PORT_OFFSETS;
 export const SERVICES = Object.keys(PORT_OFFSETS) as Service[];
 
@@ -39,7 +40,7 @@ const settingsSchema = v.object({
   s3: v.pick(s3SettingsSchema, ['host', 'port', 'tls']),
   /** Only the host that has created the cluster has it. */
   plan: v.optional(planSchema),
-  /** Its name or address before the last change. */
+  /** The host's name or address before the last change. */
   formerHost: v.optional(v.string()),
   /** The store is older than these settings, and the host has yet to find out whose it is. */
   isReturning: v.optional(v.boolean()),
@@ -49,12 +50,14 @@ const settingsSchema = v.object({
 });
 export type HostSettings = v.InferOutput<typeof settingsSchema>;
 
+/** This machine as a host: its settings, the name of its cluster and its local files. */
 export interface Host extends HostSettings {
   readonly cluster: string;
   readonly folders: Folders;
   readonly files: HostFiles;
 }
 
+/** The network address of a host. */
 export type Place = Pick<HostRecord, 'host' | 'port'>;
 
 export const portOf = ({ port }: Place, service: Service): number => port + PORT_OFFSETS[service];
@@ -70,6 +73,7 @@ export const isSamePlace = (a: Place, b: Place): boolean => a.host === b.host &&
 export const storeAddress = (cluster: string, host: Place & { readonly id: string }): string =>
   `s3://${STORE_BUCKET}/${host.id}?endpoint=${urlOf(host, 'store')}&cluster=${cluster}`;
 export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
+/** Returns the path of the log file of the host or of its member of etcd. */
 export const logOf = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string =>
   join(folders.state, `${cluster}.${what}.log`);
 export const alternativeName = (host: string): string => (isIP(host) === 0 ? `DNS:${host}` : `IP:${host}`);

@@ -48,7 +48,7 @@ export async function deleteFirstSlots(kv: KeyValueStore): Promise<void> {
 
 /** Returns undefined if the cluster is not encrypted, or awaits its recovery in an empty etcd. */
 export async function findSlots({ kv, host }: Connection): Promise<ClusterSlots | undefined> {
-  // This is read first, because it is deleted after the registry appears.
+  // The key with the slots is read first, because it is deleted after the registry appears.
   const { values } = await kv.transact([], [{ get: HOSTS_KEY_SLOTS_KEY }]);
   const first = values[0]?.[0];
   const registry = await findRegistry(kv);

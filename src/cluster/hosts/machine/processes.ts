@@ -55,7 +55,10 @@ export async function startProcess(host: Host, kind: Kind, command: readonly str
   }
 }
 
-/** It is quicker than `findProcess`, but also true for a zombie, and if the pid has been reused. */
+/**
+ * Returns true if a process has this pid. It is quicker than `findProcess`, but also true for a zombie, and if the pid
+ * has been reused.
+ */
 export function mayBeRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0);

@@ -45,11 +45,11 @@ const LEASE_MARGIN_MS = 2000;
 
 export interface AddedPartition {
   readonly kv: KeyValueStore;
-  /** It must be the present number of partitions. */
+  /** The number of the new partition, which must be the present number of partitions. */
   readonly partition: number;
   /** The name of the further etcd for its log. */
   readonly logEtcd?: string | undefined;
-  /** Those of partition 0, if the cluster is encrypted. */
+  /** The keys of partition 0, if the cluster is encrypted. */
   readonly clusterKeys: PoolKeys | undefined;
   /** The default connects to S3. */
   readonly connect?: ConnectStore | undefined;

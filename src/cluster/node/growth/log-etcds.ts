@@ -12,7 +12,7 @@ import { tryEtcd } from './etcd-trial.js';
 export interface WantedEtcd {
   readonly name: string;
   readonly endpoints: readonly string[];
-  /** It replaces one whose data is lost. */
+  /** True if this etcd replaces one whose data is lost. */
   readonly lost: boolean;
 }
 

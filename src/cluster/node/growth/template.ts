@@ -22,7 +22,7 @@ interface Template {
   readonly groups: ReadonlyMap<DiskNumber, string>;
   readonly classes: readonly ClassDefinition[];
   readonly quotas: ReadonlyMap<OwnerId, { readonly bytesMax: number | null; readonly inodesMax: number | null }>;
-  /** Their field `access` is not sealed, because each partition has its own key. */
+  /** The rows of the targets. Their field `access` is not sealed, because each partition has its own key. */
   readonly targets: readonly TargetRow[];
   /** An earlier release sends none of these. The schedule and its budget are as their rows have them. */
   readonly backups?: readonly Backup[];

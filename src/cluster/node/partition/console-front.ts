@@ -12,7 +12,10 @@ import type { S3Response } from '../../../frontend/s3/api/exchange.js';
 import type { SiteRequest } from '../../../frontend/s3/api/site.js';
 import type { RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
 
-/** These are the console's credentials, describe the browser's connection, or are replaced. */
+/**
+ * Matches the headers that are not forwarded. They are the console's credentials, describe the browser's connection, or
+ * are replaced.
+ */
 const NOT_FORWARDED =
   /^(cookie|x-console-.*|authorization|connection|expect|transfer-encoding|content-length|x-amz-(date|content-sha256))$/;
 

@@ -59,7 +59,7 @@ export interface NewPartition extends PartitionStores {
   readonly code: Code;
   /** The cluster's stores. The partition gets a prefix of its own in each. */
   readonly disks: readonly { readonly address: string; readonly zone?: string | undefined }[];
-  /** Those of partition 0, if the cluster is encrypted. */
+  /** The keys of partition 0, if the cluster is encrypted. */
   readonly clusterKeys?: PoolKeys | undefined;
   readonly slots?: ClusterSlots | undefined;
 }

@@ -112,8 +112,8 @@ export async function partitionOf(
 export class PartitionFront implements RestOfCluster, SiteCluster {
   readonly partition: number;
   /**
-   * It carries the requests of the console's operator and of the HTTP API, which go to the node as those of a command
-   * do.
+   * The relay to the node. It carries the requests of the console's operator and of the HTTP API, which go to the node
+   * as those of a command do.
    */
   readonly node: ControlRelay;
   readonly shared: SharedWithLeader | undefined;

@@ -20,6 +20,7 @@ import { takeLocalLock } from './local-lock.js';
 /** The nodes wait this long for a command that was killed. */
 const LEASE_SECONDS = 20;
 
+/** The leadership of a partition that a command holds instead of a node. */
 export interface OfflineLead {
   readonly environment: PoolEnvironment;
   /** Gives the leadership up. The pool must be closed first. */

@@ -8,14 +8,15 @@ import { errorSchema } from '../../../pool/process/error-message.js';
 /** The node's only message. `revision` identifies the leadership. */
 export const assignmentSchema = v.object({ pool: v.string(), revision: v.number() });
 
+/** The node's message that tells a daemon which partition to lead. */
 export type Assignment = v.InferOutput<typeof assignmentSchema>;
 
 /** The daemon reports this often that its event loop runs. */
 export const HEARTBEAT_MS = 500;
-/** Replaces that until the process has a partition. */
+/** How often the daemon reports that its event loop runs, until the process has a partition. */
 export const STANDBY_HEARTBEAT_MS = 5000;
 
-/** With this argument, a waiting daemon also loads the AWS SDK. */
+/** The argument with which a waiting daemon also loads the AWS SDK. */
 export const WITH_SDK = 'with-sdk';
 
 /** The exit status with which a daemon asks the node for another one under the same leadership. */

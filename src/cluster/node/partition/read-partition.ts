@@ -29,7 +29,7 @@ const placeSchema = v.object({
 export type PartitionPlace = v.InferOutput<typeof placeSchema>;
 
 export interface StoredPartition {
-  /** It lacks the field `cluster`, which belongs to a node. */
+  /** The partition's pool definition. It lacks the field `cluster`, which belongs to a node. */
   readonly definition: PoolDefinition;
   readonly membership: Membership;
   readonly keySlots: KeySlotList | undefined;

@@ -38,12 +38,12 @@ import { withWitness } from './read-partition.js';
 
 export interface RecoveredPartition extends Omit<RecoveryReport, 'rows' | 'setAside'> {
   readonly buckets: readonly string[];
-  /** Those of the buckets that have ever moved. */
+  /** The layouts of the buckets that have ever moved. */
   readonly layouts: readonly Layout[];
 }
 
 interface Outcome extends RecoveredPartition {
-  /** It has no bucket, and nothing but the root directory. */
+  /** True if the partition has no bucket, and nothing but the root directory. */
   readonly isEmpty: boolean;
 }
 

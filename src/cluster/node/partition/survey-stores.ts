@@ -25,7 +25,7 @@ interface SurveyedStore {
 }
 
 export interface SurveyedPartition extends StoredPartition {
-  /** Those of the stores that could be read, the newest first. */
+  /** The superblocks of the stores that could be read, the newest first. */
   readonly superblocks: readonly Superblock[];
   /** The complete runs of all checkpoints. */
   readonly runs: readonly Run[];

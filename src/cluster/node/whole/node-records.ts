@@ -33,6 +33,7 @@ export interface RecordsOptions extends Pick<NodeDependencies, 'folders' | 'clus
   readonly keys: PoolKeys | undefined;
 }
 
+/** The calls with which other nodes ask a node about its audit logs, events and alerts. */
 export interface Records {
   /** Lists the partitions of which the node has records. */
   partitions(nothing: undefined): Promise<number[]>;
