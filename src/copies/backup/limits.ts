@@ -51,7 +51,7 @@ export const READ_AHEAD_FRAMES = 32;
  */
 export const CHECKPOINT_SHARE = 1 / 8;
 export const CHECKPOINT_BYTES_MAX = 1024 * MiB;
-/** It also follows after this time, for a slow sender. */
+/** The time after which a checkpoint follows however little was added, for a slow sender. */
 export const CHECKPOINT_MS = 60_000;
 
 /** The chunks of this much data are hashed and looked up together. A transfer holds two such windows. */
@@ -64,10 +64,16 @@ export const SCAN_SHARE = 0.01;
 export const CHUNK_EXTENTS_MAX = 1024;
 /** The new entries that gather before they become a table, which are about 13,000. */
 export const RECENT_ENTRY_BYTES = 512 * KiB;
-/** With these sizes, a page of a table and the filter of a section are each smaller than a frame. */
+/**
+ * The sizes of a table's pages and sections. With them, a page and the filter of a section are each smaller than a
+ * frame.
+ */
 export const TABLE_PAGE_BYTES = 4 * KiB;
 export const SECTION_CHUNKS = 8192;
-/** This holds all of an index with 1.5 million chunks, or the filters of 50 million. */
+/**
+ * The size of the cache for the tables of chunks. It holds all of an index with 1.5 million chunks, or the filters of
+ * 50 million.
+ */
 export const TABLE_CACHE_BYTES = 64 * MiB;
 /** A table is merged with the newer ones once they have this multiple of its entries, or at once if it is tiny. */
 export const TABLE_GROWTH = 3;

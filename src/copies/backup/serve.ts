@@ -51,7 +51,7 @@ export interface ServeOptions {
   readonly pool: string;
   /** The directory to which the session is confined. */
   readonly confinedTo?: readonly string[] | undefined;
-  /** It takes the place of the source's. */
+  /** Which points to keep. It takes the place of the source's setting. */
   readonly keep?: Keep | undefined;
   /** A confined session accepts accounts. */
   readonly accounts: boolean;
@@ -232,7 +232,7 @@ export class ServedSession {
       );
     }
 
-    // This comes first too, because a lower count is the way to make room in a full pool.
+    // Points also expire before the transfer, because a lower count is the way to make room in a full pool.
     let expired = await this.#expire(path, keep);
     const incoming = await site.mirrors
       .incoming({

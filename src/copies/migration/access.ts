@@ -13,7 +13,7 @@ export interface SourceAccess {
   readonly region?: string | undefined;
   /** The certificates of the authorities that the source is checked against, in PEM. */
   readonly ca?: string | undefined;
-  /** Without them, the keys come from the profile or from the environment of this process. */
+  /** The keys for the source. Without them, the keys come from the profile or from the environment of this process. */
   readonly credentials?: Keys | undefined;
   readonly profile?: string | undefined;
 }

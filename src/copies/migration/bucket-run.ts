@@ -55,7 +55,7 @@ export class BucketRun {
   readonly #seen: Record<string, string>;
   /** The bucket may have objects that no migration has copied. */
   #hasOwnObjects = false;
-  /** This run has narrowed the policy that an earlier one copied. */
+  /** True if this run has narrowed the policy that an earlier one copied. */
   #hasNarrowed = false;
 
   constructor(

@@ -49,7 +49,7 @@ export interface Comparison {
   readonly matched: readonly (readonly [SourceVersion, OwnVersion])[];
   /** The source's versions that are newer than every matched one. */
   readonly newer: readonly SourceVersion[];
-  /** Its other versions that this pool lacks. A history only grows at its end, so they cannot be added. */
+  /** The source's other versions that this pool lacks. A history only grows at its end, so they cannot be added. */
   readonly gaps: readonly SourceVersion[];
   /** The versions that only this pool has. */
   readonly extra: readonly OwnVersion[];

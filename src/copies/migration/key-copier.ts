@@ -48,7 +48,7 @@ export interface KeyCopierOptions {
   readonly owner: Owner;
   readonly from: SourceBucket;
   readonly hasObjectLock: boolean;
-  /** It is undefined only in a dry run. */
+  /** The bucket in this pool. Undefined only in a dry run. */
   readonly bucket: Bucket | undefined;
   readonly dryRun: boolean;
   /** Copied versions that the source no longer has are removed. */
@@ -63,7 +63,7 @@ export interface KeyCopierOptions {
   readonly tally: Tally;
 }
 
-/** These would fail every other key too. */
+/** The errors that would fail every other key too. */
 const FATAL = new Set(['ENOSPC', 'EDQUOT', 'EROFS', 'ENOTCONN', 'ECANCELED']);
 
 const ARCHIVE_CLASSES = new Set(['GLACIER', 'DEEP_ARCHIVE']);

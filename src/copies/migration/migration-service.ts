@@ -36,7 +36,7 @@ interface Run {
   readonly tally: Tally;
   readonly request: RunRequest;
   readonly abort: AbortController;
-  /** It never rejects. */
+  /** Resolves when the run has ended. It never rejects. */
   ended: Promise<unknown>;
 }
 

@@ -23,7 +23,7 @@ export function normaliseSource(url: string): string {
 }
 
 export const problemSchema = v.object({
-  key: about('It is null for a setting of the bucket.', v.nullable(text)),
+  key: about('The key of the object. Null for a setting of the bucket.', v.nullable(text)),
   version: about('The id of the version at the source.', v.nullable(text)),
   reason: text,
   failed: about('Another run may succeed. Otherwise the item is left out by design.', flag),
@@ -51,11 +51,11 @@ export const migrationSchema = v.object({
     v.nullable(count),
   ),
   total_bytes: v.nullable(count),
-  done_versions: about('Those that the run has dealt with.', count),
+  done_versions: about('The versions that the run has dealt with.', count),
   done_bytes: count,
   copied_versions: about('In a dry run, these figures show what a run would do.', count),
   copied_bytes: count,
-  updated_versions: about('Their tags or locks had changed.', count),
+  updated_versions: about('The versions whose tags or locks had changed.', count),
   removed_versions: count,
   changed_settings: count,
   unverified_versions: about(

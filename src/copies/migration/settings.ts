@@ -231,7 +231,7 @@ export const SETTINGS: readonly Setting[] = [
       'PublicAccessBlockConfiguration',
       (document) =>
         PUBLIC_BLOCKS.filter((name) => textOf(document, name)?.toLowerCase() === 'true').join(',') || undefined,
-      // This is Ceph's name.
+      // Ceph's name for the document.
       'BlockPublicAccessBlockConfiguration',
     ),
   },

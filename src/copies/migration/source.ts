@@ -37,7 +37,7 @@ function errnoOfStatus(status: number): ErrnoName {
 export class Refusal extends OperatingError {
   constructor(
     readonly status: number,
-    /** Such as NoSuchKey. It is empty if the answer has no document. */
+    /** The S3 error code, such as NoSuchKey. Empty if the answer has no document. */
     readonly reason: string,
     words: string,
   ) {
@@ -67,7 +67,7 @@ export function headerOf({ headers }: Pick<IncomingMessage, 'headers'>, name: st
 export const etagOf = (response: IncomingMessage): string => (headerOf(response, 'etag') ?? '').replace(/^W\/|"/g, '');
 
 export class Source {
-  /** It is known after `identify`. */
+  /** True if the source is a MinIO server. It is known after `identify`. */
   isMinio = false;
   isSeaweedfs = false;
   pausesMs: readonly number[] = RETRY_PAUSES_MS;
@@ -187,7 +187,9 @@ export class Source {
     }
   }
 
-  /** Its URL is the server's root, so the key of a call begins with the bucket. */
+  /**
+   * Returns the HTTP client for the source. Its URL is the server's root, so the key of a call begins with the bucket.
+   */
   #client(): BucketHttp {
     const { origin } = this.#url;
     const name = `${origin} ${this.#region}`;

@@ -63,7 +63,10 @@ export async function copyTags({ key, versionId, ask }: Copy, { metadata }: Obje
   }
 }
 
-/** It never shortens or weakens a retention. @param isNew the copy cannot have a legal hold that must be lifted */
+/**
+ * Gives a copy the retention and legal hold of its version. It never shortens or weakens a retention.
+ * @param isNew the copy cannot have a legal hold that must be lifted
+ */
 export async function copyLock(
   { key, versionId, ask }: Copy,
   lock: ObjectInfo['lock'],

@@ -39,7 +39,7 @@ export interface DeliveryOptions {
   readonly log: Log;
   /** The most calls of `Sender.send` in progress. */
   readonly parallel: number;
-  /** It is called again after a failure. */
+  /** Connects to the target. It is called again after a failure. */
   readonly connect: () => Promise<Sender>;
   /** Takes the next step of the target's scan. */
   readonly scan: () => Promise<void>;
@@ -50,7 +50,10 @@ interface Entry {
   readonly number: number;
   readonly event: EventRow;
   isDone: boolean;
-  /** It is then sent by itself, in case the target refuses only one event of a batch. */
+  /**
+   * Set once sending the event has failed. It is then sent by itself, in case the target refuses only one event of a
+   * batch.
+   */
   hasFailed?: true;
   /** The next event of its key. */
   successor?: Entry;
@@ -59,7 +62,7 @@ interface Entry {
 const keyOf = ({ directory, key }: EventRow): string => `${directory}/${key}`;
 
 export class Delivery {
-  /** It is set from a failure until a repetition succeeds. */
+  /** The present failure of the delivery. It is set from a failure until a repetition succeeds. */
   failure: { readonly since: number; readonly message: string } | undefined;
   readonly #options: DeliveryOptions;
   readonly #task: Task;

@@ -45,7 +45,7 @@ interface Upload {
   readonly headers?: Headers;
 }
 
-/** It keeps a pool from sending a copy back. */
+/** The header that marks a request as replication. It keeps a pool from sending a copy back. */
 const AS_REPLICA = { [REPLICA_HEADER]: 'true' };
 /** An answer with one of these comes from an S3 server. */
 const DELETION_HEADERS = ['x-amz-delete-marker', 'x-amz-request-id', 'x-amzn-requestid', 'x-amzn-request-id'];

@@ -1,7 +1,10 @@
 /** The limits of the delivery to targets. */
 import { MiB } from '../../base/limits.js';
 
-/** It holds an hour of over 1,000 changes a second, in about 1 GiB of the index. */
+/**
+ * The default limit of a target's backlog. It holds an hour of over 1,000 changes a second, in about 1 GiB of the
+ * index.
+ */
 export const BACKLOG_DEFAULT = 4_000_000;
 export const BACKLOG_MAX = 1_000_000_000;
 /**

@@ -9,7 +9,7 @@ export const targetReportSchema = v.object({
   name: text,
   arn: text,
   kind: v.picklist(['webhook', 'nats', 's3']),
-  address: about('It holds no secret, so it leaves out the path of a webhook.', text),
+  address: about("The target's address. It holds no secret, so it leaves out the path of a webhook.", text),
   buckets: about('The buckets that may use the target. An empty list allows all.', texts),
   used_by: about('The buckets whose rules name the target.', texts),
   backlog: about('The changes that wait for their delivery.', count),
@@ -21,7 +21,10 @@ export const targetReportSchema = v.object({
   last_refusal: about('The reason for the latest of those.', v.nullable(text)),
   lacks: about('What the target has not taken: `locks`, `tags` or `deletions`.', v.optional(texts)),
   scanning: about('The bucket is being searched for versions that lack a copy.', flag),
-  failure: about('It is null unless the last delivery failed.', v.nullable(v.object({ since: count, message: text }))),
+  failure: about(
+    'Since when and why deliveries fail. Null unless the last delivery failed.',
+    v.nullable(v.object({ since: count, message: text })),
+  ),
 });
 export type TargetReport = Infer<typeof targetReportSchema>;
 

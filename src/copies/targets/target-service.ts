@@ -188,7 +188,7 @@ export class TargetService {
     }
   }
 
-  /** It reads only the index, and never contacts a target. */
+  /** Returns a report on each target. It reads only the index, and never contacts a target. */
   async reports(): Promise<TargetReport[]> {
     const { pool, clock } = this.#options;
     const refusal = pool.namespace.gate.refusal('sends');

@@ -9,7 +9,7 @@ import { about, count, decimal, flag, type Infer, text, texts } from '../../../b
 export const transferProgressSchema = v.object({
   step: v.picklist(['connecting', 'sending', 'receiving', 'publishing', 'expiring', 'checking']),
   done_bytes: about('The file data that was transferred or checked.', count),
-  total_bytes: about('It is null until the work has been measured.', v.nullable(count)),
+  total_bytes: about('The file data to transfer or check. Null until the work has been measured.', v.nullable(count)),
   fraction: about('The part of this step that is done, from 0 to 1.', v.nullable(decimal)),
   seconds_left: v.nullable(count),
   retrying: about('The failure after which the transfer is trying again.', v.optional(text)),
@@ -70,12 +70,15 @@ export const backupReportSchema = v.object({
   ),
   exclude: about('The patterns of the paths that are left out.', v.optional(texts)),
   exclude_caches: about('The contents of directories with a CACHEDIR.TAG are left out.', v.optional(flag)),
-  every_seconds: about('It is null for a backup that runs only on request.', v.nullable(count)),
-  keep: about('Such as "hourly=24,daily=30". It is null if every point in time is kept.', v.nullable(text)),
+  every_seconds: about('The interval between runs. Null for a backup that runs only on request.', v.nullable(count)),
+  keep: about(
+    'Which points in time are kept, such as "hourly=24,daily=30". Null if every point in time is kept.',
+    v.nullable(text),
+  ),
   limit_bytes_per_second: v.nullable(count),
   created_at: count,
   last_good: about('The newest copy that was found complete.', v.nullable(goodCopySchema)),
-  last_failure: about('It is null unless the last run or check failed.', v.nullable(failureSchema)),
+  last_failure: about('The last failure. Null unless the last run or check failed.', v.nullable(failureSchema)),
   overdue: about(
     'The last good copy, or the backup itself if it has none, is older than two intervals, or than `away_seconds`.',
     flag,
@@ -90,20 +93,20 @@ export const backupReportSchema = v.object({
   risks: about('The settings of the bucket that could destroy the backup.', v.optional(v.array(riskSchema))),
   verified_at: about('When the whole backup was last read back.', v.optional(v.nullable(count))),
   verify_every_seconds: about('The period in which the runs read it all, or null.', v.optional(v.nullable(count))),
-  parity_percent: about('It is null for the default.', v.optional(v.nullable(count))),
+  parity_percent: about('The parity of new packs, in percent. Null for the default.', v.optional(v.nullable(count))),
   accounts: v.optional(flag),
   expire_others: v.optional(flag),
   time_of_day: about('When the runs start, as HH:MM in `time_zone`.', v.optional(text)),
   time_zone: v.optional(text),
   away_seconds: about('The disk is meant to be away, and its copy may get this old.', v.optional(count)),
-  is_away: about('Such a disk is not there now.', v.optional(flag)),
+  is_away: about('True if a disk that is meant to be away is not there now.', v.optional(flag)),
   change_guard: v.optional(flag),
   mass_change: about('Nothing from before it expires until `backup-confirm`.', v.optional(massChangeSchema)),
   vanished_points: about(
     'Something else has removed points from the destination. It stays until `backup-confirm`.',
     v.optional(vanishedPointsSchema),
   ),
-  free_space: about('That of the destination. A bucket does not tell it.', v.optional(freeSpaceSchema)),
+  free_space: about('The free space of the destination. A bucket does not tell it.', v.optional(freeSpaceSchema)),
   filling: about('In the status, it is present while the destination will soon be full.', v.optional(fillingSchema)),
   key_file: about(
     'The file from which a command has read the key, and whether the key was changed since.',
@@ -134,7 +137,7 @@ export type CopiesReport = Infer<typeof copiesReportSchema>;
 /** `BackupService` implements this. */
 export interface CopiesReporter {
   /**
-   * It reads only the index, and never contacts a destination.
+   * Returns the reports on the backups and mirrors. It reads only the index, and never contacts a destination.
    * @throws OperatingError if the definitions cannot be read
    */
   reports(): Promise<CopiesReport>;

@@ -57,10 +57,13 @@ const carriedSchema = v.object({
   exclusionsId: v.optional(text),
   /** The number of files that the guard has counted. A mirror does not know it otherwise. */
   files: v.optional(integer(0)),
-  /** That of the tree's directory, which a full restore keeps. */
+  /** The identity of the tree's directory, which a full restore keeps. */
   identity: text,
   barriers: barriersSchema,
-  /** These two keep the grants of restored buckets from reaching new users. */
+  /**
+   * Whether the server blocks public access. This field and the next keep the grants of restored buckets from reaching
+   * new users.
+   */
   blocksPublicAccess: flag,
   deletedUsers: v.pipe(texts, v.maxLength(ACCOUNT_LIMITS.userNames)),
   settings: treeSettingsSchema,
@@ -102,7 +105,10 @@ function bounded(json: string, bytesMax: number): string {
   return Buffer.byteLength(json) <= bytesMax ? json : refuse('E2BIG', `they take more than ${bytesMax} bytes`);
 }
 
-/** It only reads. @param owned what a partition owned when it took the snapshot; the default is what it owns now */
+/**
+ * Returns, as JSON, what a point carries apart from its tree and the accounts. It only reads.
+ * @param owned what a partition owned when it took the snapshot; the default is what it owns now
+ */
 export async function exportDefinitions(
   site: Site,
   snapshot: Snapshot,

@@ -151,7 +151,7 @@ const historySchema = v.object({
   isThisMachine: v.optional(flag),
 });
 
-/** It keeps the fields that a later release has added. */
+/** A backup's stored settings and history. The schema keeps the fields that a later release has added. */
 const backupSchema = v.looseObject({ ...settingsSchema.entries, ...historySchema.entries });
 export type Backup = Infer<typeof backupSchema>;
 
@@ -293,8 +293,8 @@ export class Definitions {
   }
 
   /**
-   * It leaves the destination as it is stored, so a run does not depend on the disks taking a share of the key for
-   * secrets.
+   * Changes fields of a backup's row. It leaves the destination as it is stored, so a run does not depend on the disks
+   * taking a share of the key for secrets.
    */
   async update(name: string, fields: Partial<Backup> & { readonly target?: never }): Promise<void> {
     if (!this.index.writable) return this.remember(name, fields);

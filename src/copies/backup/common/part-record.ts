@@ -25,7 +25,7 @@ export const ownedSchema = v.array(v.object({ name: text, spans: spansSchema }))
 export type Owned = Infer<typeof ownedSchema>;
 
 export const partRecordSchema = v.object({
-  /** That of partition 0. An address may also hold the points of a cluster that this one has replaced. */
+  /** The id of partition 0. An address may also hold the points of a cluster that this one has replaced. */
   id: v.optional(text),
   partition: count,
   partitions: count,

@@ -4,7 +4,7 @@ import { about, count, flag, type Infer, text, texts } from '../../../base/data/
 import { type MissingFiles, missingPath } from '../../../engine/namespace/api/missing-files.js';
 
 export const pointReportSchema = v.object({
-  point: about("Its number in a repository, or the name of its snapshot in the other machine's pool.", text),
+  point: about("The point's number in a repository, or the name of its snapshot in the other machine's pool.", text),
   state: about('The id of the state of the tree, which is the same wherever that is kept.', text),
   at: about("The time of the sender's snapshot.", count),
   bytes: about('The sum of the sizes of the files. Only a repository knows this and the next two.', v.nullable(count)),
@@ -37,7 +37,10 @@ export const INCOMPLETE = 'ENODATA';
 /** The files that a transfer has not carried whole. All others have arrived. */
 export const incompleteSchema = v.object({ count, paths: about('A long list is cut off.', texts) });
 export type Incomplete = Infer<typeof incompleteSchema>;
-const incomplete = about('It is absent if no file lacks anything.', v.optional(incompleteSchema));
+const incomplete = about(
+  'The files that are incomplete. Absent if no file lacks anything.',
+  v.optional(incompleteSchema),
+);
 
 /** Returns the field `incomplete`, if any of the lists has a file. @param others what is missing apart from files */
 export function incompleteOf(
@@ -96,7 +99,7 @@ export type RunResult = Infer<typeof runResultSchema>;
 export const checkResultSchema = v.object({
   points: about('The number of points that were checked.', count),
   read_bytes: count,
-  problems: about('It is empty if they all restore.', texts),
+  problems: about('The problems that were found. Empty if all checked points restore.', texts),
   repaired_objects: v.optional(count),
   damaged_points: about('The newest few name their files.', v.optional(v.array(v.object({ point: text, incomplete })))),
   notes: v.optional(texts),

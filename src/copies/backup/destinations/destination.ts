@@ -33,7 +33,7 @@ export interface Delivery {
   /** The directory was promoted after it received the base, so the destination may become its mirror. */
   readonly isReturn: boolean;
   readonly force: boolean;
-  /** Without it, nothing expires. */
+  /** Which points to keep. Without it, nothing expires. */
   readonly keep: Keep | undefined;
   /** The source may be out of date (I14) or lack files, so a destination must not apply counts of its own. */
   readonly keepsAll?: boolean;
@@ -97,9 +97,12 @@ export interface Download {
 /** Calls must not overlap. */
 export interface Destination {
   readonly sentBytes: number;
-  /** It stores no data twice, so a whole copy, or one that follows an abandoned transfer, needs little room. */
+  /**
+   * True if the destination stores no data twice, so a whole copy, or one that follows an abandoned transfer, needs
+   * little room.
+   */
   readonly reusesData: boolean;
-  /** It lets points expire by itself, whenever a new one has arrived. */
+  /** True if the destination lets points expire by itself, whenever a new one has arrived. */
   readonly expiresOnArrival: boolean;
   /** The packs of a repository in which reads have met damage. */
   readonly suspects?: ReadonlySet<string>;
@@ -137,6 +140,6 @@ export interface Destination {
   needsUpkeep(): Promise<boolean>;
   /** A bucket tells nothing, and another pool only when it has received a state. */
   place?(): Promise<Place | undefined>;
-  /** It never rejects. */
+  /** Closes the destination. It never rejects. */
   close(): Promise<void>;
 }

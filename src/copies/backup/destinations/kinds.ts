@@ -4,12 +4,12 @@ import { isSshAddress } from '../ssh/address.js';
 
 export interface DestinationKind {
   readonly name: 'mirror' | 'repository';
-  /** It has a header, and opens only with a key that is derived from that. */
+  /** True if the destination has a header, and opens only with a key that is derived from that. */
   readonly needsKey: boolean;
   readonly hasParity: boolean;
-  /** It lists files without sending their data. */
+  /** True if the destination lists files without sending their data. */
   readonly listsNamesAlone: boolean;
-  /** Its connection is one stream, which cannot go on after a transfer that was left or broken. */
+  /** True if the connection is one stream, which cannot go on after a transfer that was left or broken. */
   readonly isSession: boolean;
   /** The address of a cluster's backup does not open, so nobody can take it for the backup of one pool. */
   readonly refusesClusterAddress: boolean;

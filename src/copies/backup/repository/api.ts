@@ -44,15 +44,15 @@ export type RepositoryKey = Infer<typeof repositoryKeySchema>;
 export interface RepositoryOptions extends ObjectOptions {
   readonly clock: Clock;
   readonly random: Random;
-  /** That of new packs. */
+  /** The parity of new packs, in percent. */
   readonly parityPercent?: number | undefined;
-  /** Without them, the credentials are found as for a disk. */
+  /** The credentials for the store. By default they are found as for a disk. */
   readonly credentials?: StoreCredentials | undefined;
 }
 
 /** A point in time. */
 export interface Point {
-  /** It is unique in the repository, and higher for a point that was written later. */
+  /** The point's number. It is unique in the repository, and higher for a point that was written later. */
   readonly number: number;
   readonly state: TreeState;
   /** The pool that sent the tree, and its path there. */
@@ -60,9 +60,12 @@ export interface Point {
   readonly path: string;
   /** The directories of the pool that it holds. */
   readonly paths: readonly string[];
-  /** When it was made, most files had changed since this time, and the operator had not confirmed that. */
+  /**
+   * The start of an unconfirmed mass change: when the point was made, most files had changed since this time, and the
+   * operator had not confirmed that.
+   */
   readonly unconfirmedSince?: number | undefined;
-  /** It is the same for the points that leave out the same files. */
+  /** Identifies the exclusions. It is the same for the points that leave out the same files. */
   readonly exclusionsId?: string | undefined;
   readonly finishedSeconds: number;
   /** The nodes of the tree, and the sum of their sizes. */
@@ -82,7 +85,7 @@ export interface Evidence {
 }
 
 export interface IncomingOptions {
-  /** Without it, a transfer reads each pack before it reuses a part of it. */
+  /** What checks have shown about the packs. Without it, a transfer reads each pack before it reuses a part of it. */
   readonly evidence?: Evidence | undefined;
   /** Is told while a point is read to learn its chunks. The last call has equal numbers. */
   readonly onScan?: ((doneBytes: number, totalBytes: number) => void) | undefined;
@@ -149,7 +152,10 @@ export interface CheckOptions {
   readonly sources?: ReadonlyMap<number, ReadRange> | undefined;
   /** Leaves out the points before this number. */
   readonly onlyFrom?: number | undefined;
-  /** If it is false, the check reads only the trees, and sees that the packs exist. The default is true. */
+  /**
+   * Whether the check reads file data. If not, it reads only the trees, and sees that the packs exist. The default is
+   * true.
+   */
   readonly readsData?: boolean | undefined;
   /** Counts the stored bytes, and an estimate for the trees. */
   readonly onProgress?: ((doneBytes: number, totalBytes: number) => void) | undefined;
@@ -219,7 +225,7 @@ export interface Repository {
   expire(points: readonly Expiring[], options?: { readonly isThorough?: boolean | undefined }): Promise<Expired>;
   /** Whether a run has work even without changes: it must extend the retention of Object Lock, or free space. */
   needsUpkeep(): Promise<boolean>;
-  /** Also repairs what it can. */
+  /** Checks the repository, and repairs what it can. */
   check(options?: CheckOptions): Promise<Checked>;
   /** Returns the findings of the last `check`, brought up to date with any `expire` since. */
   findings(): Promise<Findings | undefined>;

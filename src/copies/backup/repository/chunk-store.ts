@@ -19,7 +19,7 @@ export interface ChunkStoreOptions extends ReuseRules, Pick<IncomingOptions, 'on
   /** The base, or without one the newest point. */
   readonly earlier: Tree | undefined;
   readonly hasBase: boolean;
-  /** These two are those of the checkpoint. */
+  /** The file with which the scan for chunks continues, and the bytes added so far. Both come from the checkpoint. */
   readonly scanned: NodeId | undefined;
   readonly resumedBytes: number;
   /** Lets the transfer write the index during a scan. */

@@ -45,7 +45,7 @@ interface Begun {
    * The packs that already had this run's number. Numbers repeat in a repository that has returned to an earlier state.
    */
   readonly foundBytes: number;
-  /** These two are as in `ChunkStoreOptions`. */
+  /** The base, or without one the newest point. This field and the next are as in `ChunkStoreOptions`. */
   readonly earlier: Tree | undefined;
   readonly unverifiedRun: number;
 }

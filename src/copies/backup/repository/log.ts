@@ -202,8 +202,8 @@ export class Log {
   }
 
   /**
-   * It leaves out a manifest that has arrived after its transfer was repeated, because a sweep may have deleted its
-   * packs.
+   * Returns the manifests of the points among these numbers. It leaves out a manifest that has arrived after its
+   * transfer was repeated, because a sweep may have deleted its packs.
    */
   #pointsAmong(numbers: readonly number[]): Map<number, Manifest> {
     const listed = new Set(this.#head?.record.points);

@@ -79,7 +79,7 @@ export async function createSibling(options: RepositoryOptions, key: RepositoryK
       const records = await objects.list('log/');
       if (records.length > 0) return;
     }
-    // This refuses a foreign repository.
+    // Writing the header refuses a foreign repository.
     await writeHeader(objects, header);
   });
 }

@@ -91,7 +91,7 @@ export async function readDefinitions(store: RepositoryDependencies, { tree }: M
 }
 
 class StoreOutgoing implements Outgoing {
-  /** It names the files with damaged rows. Damaged data arrives as `lost` changes. */
+  /** The files with damaged rows. Damaged data arrives as `lost` changes. */
   missing = NO_FILES;
 
   constructor(

@@ -103,7 +103,10 @@ interface Directory {
 
 type Steps = AsyncGenerator<readonly Step[], void, undefined>;
 
-/** Its methods throw a DecodeError for a tree that is inconsistent. */
+/**
+ * Lists a point, or a part of it, as the changes that build it. Its methods throw a DecodeError for a tree that is
+ * inconsistent.
+ */
 export class PointWalk {
   /** The files with rows that cannot be read. */
   readonly missing = new MissingList();

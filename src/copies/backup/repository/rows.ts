@@ -32,7 +32,7 @@ export interface Piece {
 }
 
 export interface Link {
-  /** It is 0 for a delete marker. */
+  /** The node that the link leads to, or 0 for a delete marker. */
   readonly id: NodeId;
   readonly place: NamePlace | VersionPlace;
   readonly deleted?: Time | undefined;

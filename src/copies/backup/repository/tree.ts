@@ -22,7 +22,7 @@ export interface Items {
 }
 
 export interface TreeNode extends Items {
-  /** It is 0 for a leaf. */
+  /** The node's height in the tree, which is 0 for a leaf. */
   readonly height: number;
 }
 

@@ -8,7 +8,10 @@ import { hasWholeSize } from './packs/pack-reader.js';
 export interface ReuseRules {
   /** The packs from this run on are the transfer's own. */
   readonly run: number;
-  /** These packs, and those up to this run, are read whole. Of any other, only the index is read. */
+  /**
+   * The suspect packs. They are read whole, as are the packs up to the run in the next field. Of any other, only the
+   * index is read.
+   */
   readonly suspects: ReadonlySet<PackId>;
   readonly unverifiedRun: number;
   /** Object Lock retains the packs of the base until then. */

@@ -106,7 +106,8 @@ async function separateDirectories(site: Site, download: Download, options: Rest
 }
 
 /**
- * It writes nothing if one of the directories has other files, and skips those that an earlier attempt has restored.
+ * Restores each of several directories. It writes nothing if one of the directories has other files, and skips those
+ * that an earlier attempt has restored.
  */
 async function receiveEach(
   site: Site,

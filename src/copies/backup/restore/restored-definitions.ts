@@ -11,7 +11,10 @@ import type { Site } from '../common/site.js';
 
 type CarriedTarget = Carried['targets'][number];
 
-/** It makes the checks of the operator's commands. Its methods throw an OperatingError. */
+/**
+ * Defines classes, quotas and targets for a restore. It makes the checks of the operator's commands. Its methods throw
+ * an OperatingError.
+ */
 export interface Definer {
   defineClass(wanted: Carried['classes'][number]): Promise<void>;
   setOwnerQuota(

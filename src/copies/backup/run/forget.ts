@@ -49,7 +49,7 @@ export async function forgetPoints(
     refuse('EBUSY', `nothing was removed, because ${lastCopiesText(staying)}`, LAST_COPY_HINT);
   }
 
-  // This comes first, so that no crash leaves the claim of a copy that is gone.
+  // The withdrawal comes first, so that no crash leaves the claim of a copy that is gone.
   await verification.withdraw(all.filter(({ point }) => going.includes(point)));
   const { expired, notes } = await new KnownPoints(site, record, destination).whileRemoving(() => forget(going));
   await verification.afterExpiry();

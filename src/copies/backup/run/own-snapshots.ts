@@ -62,7 +62,10 @@ export async function takeSnapshot(run: Run): Promise<Snapshot> {
   return snapshot;
 }
 
-/** It also keeps what the guard holds, and the snapshot with which the guard will compare. */
+/**
+ * Deletes the backup's own snapshots except the given ones. It also keeps what the guard holds, and the snapshot with
+ * which the guard will compare.
+ */
 export async function dropSnapshotsExcept(run: Run, kept: readonly (Snapshot | undefined)[]): Promise<void> {
   const { site, backup } = run;
   if (site.pool.readOnlyReason !== undefined) return;

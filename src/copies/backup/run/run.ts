@@ -14,7 +14,7 @@ export interface RunWork extends Work {
 }
 
 export class Run {
-  /** These are for the result. */
+  /** The notes and, below, the counters for the run's result. */
   readonly notes = new Set<string>();
   expiredPoints = 0;
   repairedObjects = 0;

@@ -28,7 +28,7 @@ export interface Retries {
 
 export interface Sent {
   readonly base: KeptState | undefined;
-  /** It is undefined for the present files. */
+  /** The state that was sent, with the snapshot that holds it. Undefined for the present files. */
   readonly kept: KeptState | undefined;
   readonly outgoing: PoolOutgoing;
   readonly delivery: Delivery;

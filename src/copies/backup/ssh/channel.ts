@@ -15,7 +15,7 @@ import type { BytePipe } from '../transfer/byte-pipe.js';
 const MESSAGE = 0xf8;
 const DATA = 0xf9;
 const PREFIX_BYTES = 5;
-/** This has room for the states of a pool with the most snapshots. */
+/** The largest message. It has room for the states of a pool with the most snapshots. */
 const MESSAGE_BYTES_MAX = 8 * MiB;
 /** How much of a login script's text an error shows. */
 const QUOTED_BYTES_MAX = 80;

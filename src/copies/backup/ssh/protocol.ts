@@ -56,7 +56,7 @@ export const replySchema = v.variant('kind', [
 export type Reply = Infer<typeof replySchema>;
 
 export const helloSchema = v.object({
-  /** Those of the directory, oldest first. `snapshot` is the name of the snapshot that holds one. */
+  /** The states of the directory, oldest first. `snapshot` is the name of the snapshot that holds one. */
   states: v.array(
     v.object({ state: treeStateSchema, snapshot: words, isReceived: flag, purged: v.optional(v.array(words)) }),
   ),

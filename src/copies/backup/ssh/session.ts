@@ -52,7 +52,7 @@ export class Session {
     return this.#channel.sentBytes;
   }
 
-  /** It comes first, and may be repeated. */
+  /** Sends the greeting, and returns the other end's answer. It comes first, and may be repeated. */
   hello(): Promise<protocol.Hello> {
     const { pool, path } = this.address;
     return this.#ask({ kind: 'hello', version: protocol.PROTOCOL_VERSION, pool, path }, protocol.helloSchema);

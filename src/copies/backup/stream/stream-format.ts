@@ -28,7 +28,7 @@ const PREFIX_BYTES = 1 + 8 + 4 + 4;
 const RECORDS_BYTES = 64 * KiB;
 const DATA_BYTES = 1 * MiB;
 const SECTION_BYTES_MAX = 2 * MiB;
-/** This has room for the most accounts that a pool can have. */
+/** The largest size of the accounts in a stream. It has room for the most accounts that a pool can have. */
 const ACCOUNTS_BYTES_MAX = 32 * MiB;
 
 const headerSchema = v.object({ transfer: transferSchema, from: positionSchema });

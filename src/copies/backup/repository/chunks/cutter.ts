@@ -8,7 +8,7 @@ import { KiB, MiB } from '../../../../base/limits.js';
 import type { Extent } from '../packs/pack-format.js';
 import type { Sealer } from '../packs/sealer.js';
 
-/** It has one character for each byte. */
+/** The keyed hash that names a chunk, with one character for each byte. */
 export type ChunkId = string;
 export const ID_BYTES = 20;
 
@@ -23,7 +23,7 @@ const INLINE_BYTES_MAX = 64 * KiB;
 
 export interface Chunk {
   bytes: number;
-  /** It is set by `take`, except for a tiny chunk. */
+  /** The chunk's id. It is set by `take`, except for a tiny chunk. */
   id: ChunkId | undefined;
   /** Where the repository has the chunk, or as much of it as has been stored. */
   extents: Extent[];

@@ -24,7 +24,7 @@ export interface Table {
 }
 
 const HEAD_BYTES = ID_BYTES + 2;
-/** These let about one absent id in a hundred pass a filter. */
+/** The bits for each id and the probes of a Bloom filter. They let about one absent id in a hundred pass a filter. */
 const FILTER_BITS = 10;
 const FILTER_PROBES = 7;
 /** What the cache takes for each item, apart from its text. */
@@ -138,7 +138,7 @@ function divide(list: string, ids: readonly ChunkId[]): [Entry, ChunkId[]][] {
   return [...groups];
 }
 
-/** Its methods throw EBADMSG if a table is damaged. */
+/** Reads the tables that map the ids of chunks to their extents. Its methods throw EBADMSG if a table is damaged. */
 export class TableReader {
   readonly #cache = new LRUCache<string, string>({
     maxSize: TABLE_CACHE_BYTES,

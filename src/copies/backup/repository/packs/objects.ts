@@ -50,8 +50,8 @@ function mayConcernObject(error: OperatingError): boolean {
 
 export class Objects {
   /**
-   * It is set once the repository has proved to be the right one. Before that, a failure is more likely a wrong
-   * address.
+   * Whether requests are retried throughout an outage. It is set once the repository has proved to be the right one.
+   * Before that, a failure is more likely a wrong address.
    */
   outlastsOutages = false;
   /** Is told of each object that is created or deleted. */

@@ -48,7 +48,7 @@ export interface OpenPack extends PackIndex {
 /** A generation that was read whole. */
 export interface Inspection {
   readonly object: PackObject;
-  /** It is undefined if the index cannot be read. */
+  /** The opened pack. Undefined if its index cannot be read. */
   readonly pack: OpenPack | undefined;
   /** The ranges that can be read, also by means of the parity. */
   readonly readable: Ranges;

@@ -108,8 +108,8 @@ export class Sealer {
   }
 
   /**
-   * It covers the slots. A daemon has no secret that opens them, and could not notice otherwise that they no longer
-   * open.
+   * Returns a keyed check value that covers the key slots. A daemon has no secret that opens them, and could not notice
+   * otherwise that they no longer open.
    */
   keyCheck(slots: readonly KeySlot[]): string {
     return this.keyOf(Buffer.from(['check', ...slots.map(slotText)].join('\n'))).toString('hex');

@@ -11,7 +11,7 @@ import { stored } from '../../common/site.js';
 import { type DestinationKind, kindOf } from '../../destinations/kinds.js';
 import { partAddress } from '../../transfer/part-address.js';
 
-/** Its paths are text. It is valid until its reader opens another point. */
+/** A point that is open for browsing. Its paths are text. It is valid until its reader opens another point. */
 export interface OpenPoint {
   readonly report: PointReport;
   /** The entries of a directory come in the order of their bytes. */

@@ -8,17 +8,17 @@ import type { NodeAttributes } from '../../../../engine/namespace/api/tree-chang
 export const fileReportSchema = v.object({
   path: about('From the top of what was copied. A byte B that is not UTF-8 is the code unit 0xdc00 + B.', text),
   type: v.picklist(['file', 'directory', 'symlink', 'special']),
-  size: about('It is 0 for a directory.', count),
+  size: about('The size in bytes, or 0 for a directory.', count),
   mode: about('The permissions, in octal.', text),
   uid: count,
   gid: count,
   modified_at: count,
-  target: about('That of a symbolic link.', v.optional(text)),
+  target: about('The target of a symbolic link.', v.optional(text)),
 });
 export type FileReport = Infer<typeof fileReportSchema>;
 
 export interface PointEntry {
-  /** It leads from the top of the point, begins with a slash, and has one character for each byte. */
+  /** The entry's path. It leads from the top of the point, begins with a slash, and has one character for each byte. */
   readonly path: string;
   readonly attributes: NodeAttributes;
 }

@@ -26,7 +26,7 @@ const UNCHANGED = -1;
 const NO_ID = 2 ** 32 - 1;
 
 export interface Described {
-  /** It has one character for each byte, and is empty for the top. */
+  /** The entry's path. It has one character for each byte, and is empty for the top. */
   readonly path: string;
   attributes: Pick<NodeAttributes, 'mode' | 'uid' | 'gid' | 'size' | 'atime' | 'mtime'>;
   xattrs?: Map<string, Buffer>;

@@ -59,7 +59,7 @@ interface File extends Described {
   readonly attributes: FileAttributes;
   readonly location: Location;
   readonly created: CreatedFile;
-  /** Its id, if further names may follow. */
+  /** The file's id, if further names may follow. */
   readonly linkedId: NodeId | undefined;
   writtenEnd: number;
   lostBytes: number;
@@ -84,7 +84,7 @@ export class TreeWriter {
   readonly #writeBack = new WriteBack();
   #hasTop = false;
   #file: File | undefined;
-  /** It gets the extended attributes that follow. */
+  /** The most recent entry, which gets the extended attributes that follow. */
   #last: Described | undefined;
 
   /** @param top the caller has read its attributes, and applies them */
@@ -220,7 +220,10 @@ export class TreeWriter {
     });
   }
 
-  /** Its mode may forbid new entries, which would also change its times and inherit its ACL. */
+  /**
+   * Applies a directory's attributes once its entries are written. Its mode may forbid new entries, which would also
+   * change its times and inherit its ACL.
+   */
   #endDirectory(directory: Directory): void {
     const fd = directory === this.top ? undefined : this.#descriptorOf(directory);
     if (fd === undefined) return;

@@ -15,7 +15,7 @@ const STEP_BYTES = 16 * MiB;
 const syncAsync = promisify(fdatasync);
 const closeAsync = promisify(close);
 
-/** It runs one sync at a time, and no write waits for it. */
+/** Syncs a large file in the background while it is written. It runs one sync at a time, and no write waits for it. */
 export class WriteBack {
   #entry: Entry | undefined;
   #unsyncedBytes = 0;

@@ -30,13 +30,13 @@ export interface Source {
 export interface Share {
   readonly bucket: string;
   readonly source: Source;
-  /** That of the bucket's directory in the point. */
+  /** The path of the bucket's directory in the point. */
   readonly path: readonly string[];
   readonly spans: readonly KeySpan[];
 }
 
 export interface Parts {
-  /** That of the partition to which the choice refers. */
+  /** The point of the partition to which the choice refers. */
   readonly point: PointReport;
   /** One for each partition, in their order. */
   readonly newest: readonly Source[];
@@ -50,7 +50,7 @@ export interface Parts {
 /** A restore names the times of points that are further apart, because a partition may have missed runs. */
 const POINTS_APART_SECONDS = 60;
 
-/** These mean that an address has no backup. */
+/** The errors that mean that an address has no backup. */
 const ABSENT = ['ENOENT', 'ENXIO'] as const;
 
 export async function withPart<T>(

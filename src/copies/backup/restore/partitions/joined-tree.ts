@@ -31,7 +31,7 @@ type NodeChange = Extract<Change, { kind: 'node' }>;
 
 /** A directory of the joined tree. */
 interface Merged {
-  /** It is undefined until something is kept in the directory. */
+  /** The directory's id. Undefined until something is kept in it. */
   id?: NodeId;
   attributes?: NodeAttributes;
   isBucket?: boolean;
@@ -50,7 +50,7 @@ interface Directory {
   readonly merged: Merged;
   readonly parent: Directory | undefined;
   readonly name: string;
-  /** Its node and extended attributes, while it is not known whether it stays. */
+  /** The directory's node and extended attributes, while it is not known whether it stays. */
   readonly waiting: Change[];
   /** Outside a bucket, this is its path from the top of the piece. */
   readonly place: readonly string[] | InBucket;
@@ -62,7 +62,7 @@ export interface PieceBucket {
   readonly name: string;
   /** From the top of the piece. */
   readonly path: readonly string[];
-  /** It is undefined if other points supply all keys. */
+  /** The keys of the bucket that this download supplies. Undefined if other points supply all keys. */
   readonly share: Share | undefined;
   /** The bucket goes to the top of the joined tree, under its name. */
   readonly goesToTop: boolean;
@@ -73,7 +73,7 @@ export interface Piece {
   /** A name in the top of the joined tree that its top gets. Without it, it is the top. */
   readonly name?: string;
   readonly buckets: readonly PieceBucket[];
-  /** Its top is the top of the joined tree, and lies in a bucket. */
+  /** Where the download's top lies in a bucket. Set only if that is also the top of the joined tree. */
   readonly inside?: InBucket;
 }
 

@@ -38,7 +38,7 @@ export interface PointChoice {
   readonly point?: string | undefined;
   /** The start of the id of the pool that wrote the point. */
   readonly source?: string | undefined;
-  /** It is given if the operator has named a backup of this pool. Its pool is the default of `source`. */
+  /** The backup of this pool that the operator has named, if any. Its pool is the default of `source`. */
   readonly own?: OwnBackup | undefined;
   /** The points that a check has found incomplete. */
   readonly damaged?: readonly string[] | undefined;

@@ -52,7 +52,8 @@ function withEarlierMarks(points: readonly PointReport[]): PointReport[] {
 }
 
 /**
- * Of a mirror, it examines only the last points, and goes further back until one is neither empty nor marked.
+ * Lists the points at a destination. Of a mirror, it examines only the last points, and goes further back until one is
+ * neither empty nor marked.
  * @param until later points are not examined
  */
 export async function listPoints(destination: Destination, until = Infinity): Promise<PointList> {

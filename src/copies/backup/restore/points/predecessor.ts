@@ -20,7 +20,7 @@ import { listPoints } from './list-points.js';
 export interface Predecessor {
   /** The start of its id. */
   readonly source: string;
-  /** Its newest point that has files. */
+  /** The earlier pool's newest point that has files. */
   readonly point: PointReport;
   /** An earlier point, perhaps of a third pool, may be the one to restore. */
   readonly isDoubtful: boolean;

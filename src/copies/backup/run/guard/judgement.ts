@@ -19,7 +19,7 @@ interface Suspicion {
 
 export interface MassLoss {
   readonly ledger: Ledger;
-  /** It is undefined for the whole backup. */
+  /** The folder that has lost the files. Undefined for the whole backup. */
   readonly folder: Ino | undefined;
   /** The number of files at the baseline, and the share of them or of their bytes that is lost. */
   readonly files: number;

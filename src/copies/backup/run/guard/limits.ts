@@ -21,7 +21,10 @@ export const BASELINE_AGE_MS = 14 * DAY_MS;
 /** A state becomes a baseline after this time, or once the backup has grown by this share, as during an import. */
 export const BASELINE_INTERVAL_MS = DAY_MS - 3_600_000;
 export const BASELINE_GROWTH_SHARE = 0.1;
-/** With these bounds the record takes at most about 50 KiB, and usually a tenth of that. */
+/**
+ * The most baselines and, below, the most folders in the guard's record. With these bounds the record takes at most
+ * about 50 KiB, and usually a tenth of that.
+ */
 export const BASELINES_MAX = 20;
 export const FOLDERS_MAX = 24;
 /** The top folders whose losses one run sums up separately. */
