@@ -277,7 +277,10 @@ export class Daemon {
     if (removed > 0) log('info', 'the mount of a dead daemon was removed', { path });
   }
 
-  /** These start after the mount, because their changes must reach the kernel's cache (I11). */
+  /**
+   * Starts the schedules and servers that change objects. They start after the mount, because their changes must reach
+   * the kernel's cache (I11).
+   */
   async #startObjectChanges(): Promise<void> {
     this.#schedules?.lifecycle.task.start();
     void this.#schedules?.targets.start();

@@ -23,7 +23,7 @@ export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOption
   readonly opened?: () => void;
   /** Connects a partition with the rest of its cluster. */
   readonly front?: PartitionFront | undefined;
-  /** It comes with `front`, and copies a partition's settings to a new one. */
+  /** Returns what copies a partition's settings to a new partition. It comes with `front`. */
   readonly templatesOf?: (pool: Pool) => Templates;
   /** The environment of a partition. The default is that of a pool on this machine. */
   readonly environment?: PoolEnvironment | undefined;

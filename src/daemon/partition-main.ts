@@ -161,7 +161,8 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
     log,
   });
-  // It is fixed for this leadership, so that a node that joins does not restart the servers of all partitions.
+  // The number of nodes is fixed for this leadership, so that a node that joins does not restart the servers of all
+  // partitions.
   const nodeCount = Math.max(view.registry.nodes.size, 1);
   const daemonsPerNode = Math.ceil(view.registry.config.partitions / nodeCount);
   const workers = defaultWorkers(daemonsPerNode);

@@ -59,7 +59,7 @@ export interface S3ServiceOptions extends S3RunnerOptions {
   readonly store: ObjectStore;
   readonly encrypted?: boolean;
   readonly audit?: RequestAudit | undefined;
-  /** It starts the server if the pool is a partition of a cluster. */
+  /** Starts the server if the pool is a partition of a cluster. */
   readonly front?: Pick<PartitionFront, 'startS3'> | undefined;
   /**
    * Returns the settings that a partition takes from its cluster instead of its definition. The server follows their
