@@ -61,7 +61,10 @@ export class DirectoryClient implements VersionedClient {
     this.#listing = new DirectoryListing(held, options.clock);
   }
 
-  /** It writes nothing. @throws OperatingError ENXIO if the directory does not exist */
+  /**
+   * Opens a client for an existing directory. It writes nothing.
+   * @throws OperatingError ENXIO if the directory does not exist
+   */
   static async open(options: DirectoryOptions): Promise<DirectoryClient> {
     return new DirectoryClient(await HeldDirectory.open(options.address, options.clock, options.signal), options);
   }
@@ -131,7 +134,10 @@ export class DirectoryClient implements VersionedClient {
     });
   }
 
-  /** It follows the write, so that it also counts the writes beside this one. */
+  /**
+   * Throws ENOSPC if only the reserve is left. The check follows the write, so that it also counts the writes beside
+   * this one.
+   */
   async #checkReserve({ reserveShare = 0 }: WriteOptions): Promise<void> {
     if (reserveShare === 0) return;
     const { totalBytes, freeBytes } = await this.held.capacity();

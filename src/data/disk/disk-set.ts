@@ -19,6 +19,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
  */
 export type DiskState = 'online' | 'suspect' | 'offline';
 
+/** A member of the pool with the present state of its disk. */
 export interface SetMember {
   readonly member: Member;
   readonly state: DiskState;

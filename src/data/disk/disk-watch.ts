@@ -44,7 +44,7 @@ import { isStoreAddress } from './identity/disk-opener.js';
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
 const absentCodes: ReadonlySet<ErrnoName> = new Set(['ENOENT', 'ENOTDIR', 'ESTALE']);
 
-/** These errors mean that the machine lacks a resource. They are not the disk's fault. */
+/** The errors that mean that the machine lacks a resource. They are not the disk's fault. */
 export const shortageCodes: ReadonlySet<ErrnoName> = new Set(['EAGAIN', 'ENOMEM', 'EMFILE', 'ENFILE', 'EINTR']);
 
 /** The parts of the disk set that a watch uses. */

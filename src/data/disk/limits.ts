@@ -16,7 +16,7 @@ export const DISK_STALL_CHECK_MS = 1_000;
 
 /** How often each disk is probed. A disk that was moved, unmounted or brought back is noticed within this time. */
 export const DISK_PROBE_INTERVAL_MS = 1_000;
-/** Replaces that for an online disk that has had no read and no write for DISK_IDLE_MS. */
+/** The probe interval for an online disk that has had no read and no write for DISK_IDLE_MS. */
 export const IDLE_PROBE_INTERVAL_MS = 5_000;
 export const DISK_IDLE_MS = 10_000;
 /** A disk that failed is retried after 1 s, 2 s, 4 s and so on up to this, so that a dying disk does not flap. */

@@ -38,7 +38,7 @@ export async function openPlace(place: string): Promise<OpenPlace> {
   return isStoreAddress(place) ? openObjectDirectory(await connectS3(place)) : openNativeDirectory(place);
 }
 
-/** It writes nothing. */
+/** Returns the total and the free space at a directory. It writes nothing. */
 export async function capacityAt(directory: string): Promise<Capacity> {
   const place = await openPlace(directory);
   return place.capacity().finally(() => place.close());

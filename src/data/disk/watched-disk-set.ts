@@ -37,7 +37,7 @@ export interface WatchedDiskSetOptions {
   readonly log: Log;
 }
 
-/** These errors are not the disk's fault: it is full, a record is bad, or the daemon caused them. */
+/** The errors that are not the disk's fault: it is full, a record is bad, or the daemon caused them. */
 const harmlessCodes: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'EBADMSG', 'ENODATA', 'EEXIST', 'EBADF']);
 
 export class WatchedDiskSet implements DiskSet, WatchHost {
@@ -313,8 +313,8 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     const { membership: seen } = await readSuperblock(disk);
     this.#writer.saw(seen);
     if (isNewer(seen, this.membership)) {
-      // It comes from a change that never took effect. Once the log has a leader, the next change overrides it (see
-      // `#change`).
+      // The newer membership comes from a change that never took effect. Once the log has a leader, the next change
+      // overrides it (see `#change`).
       if (isNewer(seen, this.#newerSeen)) this.#newerSeen = seen;
     } else if (isNewer(this.membership, seen) && this.#options.gate?.contested !== true) {
       await updateSuperblock(disk, this.membership);

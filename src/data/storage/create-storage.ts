@@ -172,7 +172,10 @@ class BlobStorage implements Storage {
     });
   }
 
-  /** It takes no slot, because it needs no memory here, and a paused node must not hold up other writes. */
+  /**
+   * Stores a blob whose content another process has. It takes no slot, because it needs no memory here, and a paused
+   * node must not hold up other writes.
+   */
   storeFrom(content: RemoteContent, profile: BlobProfile): Promise<StoredBlob> {
     return this.#run(async () => {
       if (content.length > this.blobBytesMax) refuse('EFBIG', 'another node has offered a blob that is too large');

@@ -104,8 +104,8 @@ export const CAPACITY_TIMEOUT_MS = 500;
 /** The interval at which a suspect disk is probed. */
 export const SLOW_PROBE_INTERVAL_MS = 2_000;
 /**
- * This many reads failing with EIO within BAD_SECTORS_MS take a disk offline. Fewer are bad sectors, which healthy
- * disks also have.
+ * The number of reads failing with EIO within BAD_SECTORS_MS that takes a disk offline. Fewer are bad sectors, which
+ * healthy disks also have.
  */
 export const BAD_SECTORS_MAX = 8;
 export const BAD_SECTORS_MS = 10_000;

@@ -152,8 +152,9 @@ export interface Disk {
   close(): Promise<void>;
 }
 
+/** The space that a store uses, based on a listing of its objects. */
 export interface ListedUsage {
-  /** It includes the changes since the listing. */
+  /** The used bytes, including the changes since the listing. */
   readonly bytes: number;
   /** In seconds since 1970. */
   readonly listedAt: number;

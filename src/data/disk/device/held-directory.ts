@@ -21,7 +21,7 @@ import { nativeError } from './native-error.js';
 const SILENCE_MS_MAX = 180_000;
 /** Each attempt on a hung disk leaves threads behind, and the pool's own disks must still get theirs. */
 const HUNG_THREADS_MAX = 256;
-/** This keeps the native queues from filling up. */
+/** The most concurrent calls. The limit keeps the native queues from filling up. */
 const CALLS_MAX = 32;
 /** A read that fails is repeated in pieces of the next size. The last is a page, which the kernel reads as a whole. */
 const READ_BYTES = [16 * MiB, 128 * KiB, 4 * KiB];

@@ -4,7 +4,8 @@ import { asOperatingError, type ErrnoName } from '../../../base/errors.js';
 import type { Disk, DiskFile } from './disk.js';
 
 /**
- * These errors concern one file: it is unreadable, corrupt or gone. Any other error concerns the disk or this machine.
+ * The errors that concern one file: it is unreadable, corrupt or gone. Any other error concerns the disk or this
+ * machine.
  */
 const DAMAGE: ReadonlySet<ErrnoName> = new Set(['EIO', 'EBADMSG', 'ENODATA', 'ENOENT']);
 

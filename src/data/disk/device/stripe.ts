@@ -94,12 +94,13 @@ export const VARIED_BYTE_VALUES_MIN = 8;
 /** The result of a comparison for one record whose checksums match. */
 export interface ComparedShard {
   readonly shard: number;
-  /** Its bytes are not those that the k sources yield. */
+  /** True if the shard's bytes are not those that the k sources yield. */
   readonly differs: boolean;
   /** Among the parity shards after the first, this one is all zeros or equal to one with a lower number. */
   readonly degenerate: boolean;
 }
 
+/** The result of comparing a blob's shards with what k of them yield. */
 export interface Comparison {
   /** The good records, in the order given. The first k were the sources. */
   readonly shards: readonly ComparedShard[];

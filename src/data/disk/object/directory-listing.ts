@@ -13,7 +13,7 @@ import type { ListedObject, ListedPage, ListOptions } from './object-client.js';
 const PAGE_OBJECTS = 1000;
 /** The cache is emptied when it has this many names, which take about 100 MiB. */
 const CACHED_NAMES_MAX = 2_000_000;
-/** This many names are sorted or grouped before the event loop runs again. */
+/** How many names are sorted or grouped before the event loop runs again. */
 const STEP_NAMES = 10_000;
 /** The files whose sizes are asked for at once. */
 const BATCH_NAMES = 32;

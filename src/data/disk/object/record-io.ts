@@ -19,6 +19,7 @@ const HEADER_CRC_OFFSET = HEADER_BYTES - 4;
 /** Lets the event loop run once enough bytes have been processed since it last did. */
 export type Pause = (bytes: number) => Promise<void> | undefined;
 
+/** Returns the number of frames that this many bytes take. */
 export const framesOf = (bytes: number): number => Math.ceil(bytes / FRAME_BYTES);
 
 export function recordError({ file }: ShardRecord, code: ErrnoName, why: string): OperatingError {

@@ -117,7 +117,7 @@ async function checkSettings(client: ObjectClient): Promise<string[]> {
  * @throws OperatingError that names what failed
  */
 export async function tryStore(client: ObjectClient, random: Random): Promise<string[]> {
-  // This comes first, because Object Lock would keep the trial's objects.
+  // The check of the settings comes first, because Object Lock would keep the trial's objects.
   await checkSettings(client);
   const trial = new Trial(client, random);
   try {

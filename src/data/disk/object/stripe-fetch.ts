@@ -100,7 +100,7 @@ export class StripeFetch {
     }
   }
 
-  /** Those of `wanted` that neither their own shard nor k others have. */
+  /** Returns the frames of `wanted` that neither their own shard nor k others have. */
   #lacking(wanted: readonly Wanted[], has: (reader: RecordReader, frame: number) => boolean): Wanted[] {
     return wanted.filter(({ shard, frame }) => {
       if (this.#readers.some((reader) => reader.record.shard === shard && has(reader, frame))) return false;

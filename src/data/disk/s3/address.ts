@@ -12,7 +12,7 @@ import { TIMEOUT_MS_MAX, TIMEOUT_MS_MIN } from './limits.js';
 
 export interface StoreAddress {
   readonly bucket: string;
-  /** It has no slash at either end, and is empty for a whole bucket. */
+  /** The key prefix, without a slash at either end. Empty for a whole bucket. */
   readonly prefix: string;
   /** Undefined for Amazon S3, which `region` then locates. */
   readonly endpoint: string | undefined;

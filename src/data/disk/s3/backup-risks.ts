@@ -34,7 +34,7 @@ export interface BucketSettings {
   readonly isVersioned: Setting<boolean>;
   readonly rules: Setting<readonly LifecycleRule[]>;
   readonly lock: Setting<BucketLock>;
-  /** It is read only if objects can get into that class. */
+  /** The bucket's Intelligent-Tiering configurations. They are read only if objects can get into that class. */
   readonly tiering: Setting<readonly Tiering[]>;
   readonly deletesAfterRetention: Setting<boolean>;
   /** The headers of the backup's header, which show the effect of settings that cannot be read. */
@@ -136,6 +136,7 @@ function complianceRisks({ deletesAfterRetention: deletes }: BucketSettings): Ri
   return [certain(`The bucket's compliance mode ${effect}. Switch off "Delete After Retention".`)];
 }
 
+/** Returns the settings of a bucket that could destroy the backup under a prefix, or make it unreadable. */
 export function risksOf(settings: BucketSettings, prefix: string): Risk[] {
   return [
     ...lifecycleRisks(settings, prefix),

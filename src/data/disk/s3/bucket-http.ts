@@ -33,18 +33,20 @@ export interface RequestBody {
   send(request: ClientRequest, attempt: Attempt): Promise<void>;
 }
 
+/** One request to a bucket. */
 export interface Call {
   readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
-  /** Without it, the call concerns the bucket. */
+  /** The key of the object. Without it, the call concerns the bucket. */
   readonly key?: string;
   readonly query?: Fields;
-  /** Their names are in lower case, and their values have one character for each byte. */
+  /** The request's headers. Their names are in lower case, and their values have one character for each byte. */
   readonly headers?: Fields;
   readonly body?: RequestBody;
   /** The SHA-256 of the body. Without it, the body is not signed. */
   readonly sha256?: string | undefined;
 }
 
+/** A store's response to one request. */
 export interface Answer {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;

@@ -12,7 +12,7 @@ import { lifecycleRulesOf } from './lifecycle-rules.js';
 import type { Requests } from './requests.js';
 import type { Protection, RetentionMode } from './versioned-client.js';
 
-/** It is undefined if it is not set, or if the store lacks the feature. */
+/** A setting of a bucket, as read from the store. Undefined if it is not set, or if the store lacks the feature. */
 export type Setting<T> = T | undefined | 'unknown';
 
 export type BucketLock = Pick<Protection, 'hasLock' | 'retention'>;

@@ -10,7 +10,7 @@ export interface LifecycleRule {
   readonly label: string;
   /** The rule applies to the keys that begin with one of these. */
   readonly prefixes: readonly string[];
-  /** It applies only to larger objects. */
+  /** The rule applies only to objects that are larger than this. */
   readonly leastBytes: number;
   readonly expires: boolean;
   readonly archives: boolean;
@@ -64,7 +64,7 @@ const READABLE_CLASSES = [
 ];
 const GOOGLE_ACTIONS = ['Delete', 'SetStorageClass', 'AbortIncompleteMultipartUpload'];
 const GOOGLE_NONCURRENT = ['DaysSinceNoncurrentTime', 'NoncurrentTimeBefore'];
-/** These never match an object without a custom time. */
+/** The conditions of Google's rules that never match an object without a custom time. */
 const GOOGLE_CUSTOM_TIME = ['DaysSinceCustomTime', 'CustomTimeBefore'];
 const GOOGLE_CONDITIONS = [
   'Age',
@@ -143,7 +143,10 @@ function googlePrefixes(condition: AnswerElement): string[] {
   return entries.length === 0 ? [''] : entries.map(({ text }) => text.trim());
 }
 
-/** Such a rule has no status. All its conditions must hold, and every class of Google's can be read at once. */
+/**
+ * Interprets a lifecycle rule in Google's form. Such a rule has no status. All its conditions must hold, and every
+ * class of Google's can be read at once.
+ */
 function googleRule(rule: AnswerElement, action: AnswerElement): Findings {
   const condition = rule.first('Condition');
   if (condition === undefined) return { unclear: 'it has no condition' };

@@ -39,7 +39,10 @@ export const TRICKLE_TIMEOUTS = 40;
 export const SILENT_TIMEOUTS = 3;
 /** A call fails when its failed attempts and pauses add up to this many time-outs. Two stalled attempts take three. */
 export const RETRY_TIMEOUTS = 2.7;
-/** Replaces that for a store that asks for fewer requests. Amazon S3 does so while it scales. */
+/**
+ * The limit on a call's failed attempts and pauses, in time-outs, for a store that asks for fewer requests. Amazon S3
+ * does so while it scales.
+ */
 export const THROTTLED_TIMEOUTS = 20;
 
 /** The pause before a retry is random, up to a bound that doubles from the first value to the second. */
@@ -56,7 +59,10 @@ export const FAILED_ATTEMPTS_MAX = 5;
 
 /** A body is sent in pieces of this size, each of which counts as progress. */
 export const SEND_PIECE_BYTES = 512 * KiB;
-/** Replaces that under a bandwidth limit, so that the pauses stay far below the time-out. */
+/**
+ * The size of the pieces in which a body is sent under a bandwidth limit, so that the pauses stay far below the
+ * time-out.
+ */
 export const PACED_PIECE_BYTES = 64 * KiB;
 /**
  * A larger body waits for "100 Continue". A server that refuses it unread resets the connection, and its answer would

@@ -41,7 +41,7 @@ function listedVersion(entry: AnswerElement): ListedVersion {
 }
 
 export class ObjectVersions implements Versions {
-  /** It is set once the store has listed versions in Google's form. */
+  /** True once the store has listed versions in Google's form. */
   #isGoogle = false;
 
   constructor(

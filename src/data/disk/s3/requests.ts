@@ -17,8 +17,9 @@ import { backoffMs } from '../../../base/tasks/backoff.js';
 import { StoreError, storeFailure, type Transience } from './failures.js';
 import * as limits from './limits.js';
 
+/** What one attempt at a request uses to report progress, and to learn that it was abandoned. */
 export interface Attempt {
-  /** It is aborted when the attempt is abandoned. The request must then stop using the caller's buffers. */
+  /** Aborts when the attempt is abandoned. The request must then stop using the caller's buffers. */
   readonly signal: AbortSignal;
   /** Reports that the socket has taken bytes. */
   readonly sent: () => void;

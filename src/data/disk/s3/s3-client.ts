@@ -38,7 +38,7 @@ export class S3ObjectClient implements VersionedClient {
   readonly #prefix: string;
   readonly #isHostStore: boolean;
   readonly #writer: ObjectWriter;
-  /** It is cleared when the store turns out to lack the call. */
+  /** Whether the store can delete objects in batches. It is cleared when the store turns out to lack the call. */
   #hasBatchDelete = true;
   /** Whether the last write got a version id. */
   #gaveVersion = false;

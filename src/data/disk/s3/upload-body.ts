@@ -38,7 +38,7 @@ export class UploadBody {
     this.bytes = lengthOf(content);
   }
 
-  /** It never rejects, because the request reports every failure. */
+  /** Writes the body to the request. It never rejects, because the request reports every failure. */
   async send(request: ClientRequest, attempt: Attempt): Promise<void> {
     const { content, clock, pace } = this;
     attempt.watchQueue(async () =>

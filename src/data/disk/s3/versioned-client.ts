@@ -36,6 +36,7 @@ export interface VersionPage {
   readonly next: VersionCursor | undefined;
 }
 
+/** The operations on the versions of a bucket's objects. */
 export interface Versions {
   protection(): Promise<Protection>;
   list(prefix: string, from?: VersionCursor): Promise<VersionPage>;

@@ -23,6 +23,7 @@ export interface BlobPlaces {
   readonly timeoutMs: number;
 }
 
+/** What another process needs to read a blob's shards itself. */
 export interface BlobSource extends BlobPlaces {
   /** The key of this blob, if the pool is encrypted. */
   readonly key: Uint8Array | undefined;
@@ -30,7 +31,10 @@ export interface BlobSource extends BlobPlaces {
 
 /** The process that has the content of a new blob. Its calls must end in bounded time. */
 export interface BlobSender {
-  /** It is not called for a blob that is neither compressed nor encrypted. */
+  /**
+   * Compresses and encrypts the content as the recipe says. It is not called for a blob that is neither compressed nor
+   * encrypted.
+   */
   encode: (recipe: BlobRecipe) => Promise<EncodedFields>;
   /** Writes all of these records or fails, and resolves with the digests of all k+m shards. */
   write: (places: BlobPlaces) => Promise<readonly number[]>;

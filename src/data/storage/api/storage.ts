@@ -71,7 +71,10 @@ export interface ScannedShard extends FoundRecord {
   readonly state: 'good' | 'bad';
   /** Why the record is bad: EBADMSG, ENODATA (the file ends early) or the error of the read. */
   readonly code: ErrnoName | undefined;
-  /** This field and the next three describe the blob, so that recovery can rebuild its location without an index. */
+  /**
+   * The blob's codec. This field and the next three describe the blob, so that recovery can rebuild its location
+   * without an index.
+   */
   readonly codec: number;
   readonly k: number;
   readonly m: number;
@@ -135,7 +138,10 @@ export type ParityVerdict =
    * part.
    */
   | { readonly kind: 'inconsistent'; readonly complete: boolean }
-  /** These are the digests of the blob. The shards in `wrong` have valid checksums and other content. */
+  /**
+   * The comparison has determined the digests of the blob. The shards in `wrong` have valid checksums and other
+   * content.
+   */
   | {
       readonly kind: 'decided';
       readonly complete: boolean;
@@ -256,8 +262,8 @@ export interface Storage {
    */
   isReadable(location: Location, fresh?: boolean): Promise<boolean>;
   /**
-   * The same for a range of the content. It reads only if the range lies in a `bad` shard, or needs a reconstruction
-   * that may succeed.
+   * Returns true if a range of a blob's content can be read now. It reads only if the range lies in a `bad` shard, or
+   * needs a reconstruction that may succeed.
    */
   isRangeReadable(location: Location, range: ByteRange, bad: readonly number[]): Promise<boolean>;
   /** Forgets which blobs and ranges were found readable. */
@@ -292,7 +298,7 @@ export interface Storage {
    * shards.
    */
   readonly storesInFull: boolean;
-  /** The same, for one class. */
+  /** True if enough disks are online for every shard of a new blob of this class. */
   storesInFullAs(storageClass: number): boolean;
   /** Bytes written since the last sync began. */
   readonly unsyncedBytes: number;

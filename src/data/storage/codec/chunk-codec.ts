@@ -17,7 +17,7 @@ export interface Chunks {
   readonly chunkBytes: number;
   /** The content of all these chunks. */
   readonly contentBytes: number;
-  /** Their part of the chunk table. It is empty if the blob is not compressed. */
+  /** The part of the chunk table for these chunks. Empty if the blob is not compressed. */
   readonly table: Uint8Array;
 }
 

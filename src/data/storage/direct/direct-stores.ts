@@ -39,7 +39,7 @@ export interface DirectStoresOptions {
   readonly log: Log;
 }
 
-/** These failures of a read concern the way to a store, and not the record. */
+/** The errors of a read that concern the way to a store, and not the record. */
 const UNREACHABLE: ReadonlySet<ErrnoName> = new Set(['ETIME', 'ETIMEDOUT', 'ENOTCONN', 'EACCES', 'ENXIO']);
 
 export class DirectStores {

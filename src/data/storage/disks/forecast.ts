@@ -40,7 +40,7 @@ const isUnlimited = ({ directory }: ForecastDisk): boolean =>
 export class Forecast {
   readonly #rooms: readonly Room[];
 
-  /** It divides file systems and subtracts reserves as space.ts does. */
+  /** Computes the room on each active disk. It divides file systems and subtracts reserves as space.ts does. */
   constructor(disks: readonly ForecastDisk[]) {
     const rooms = disks.map((each, disk) => {
       const sharers =
@@ -122,7 +122,9 @@ export class Forecast {
     return [`${fact}, because ${cause}. ${remedy}${this.#betterCode(layout)}`];
   }
 
-  /** It never suggests less parity. */
+  /**
+   * Returns a sentence that suggests a code with more usable space, or an empty string. It never suggests less parity.
+   */
   #betterCode(layout: Layout): string {
     const bytes = this.space(layout).usableBytes;
     const others = this.sensible(layout.group).flatMap((each) =>

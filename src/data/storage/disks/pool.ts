@@ -372,6 +372,7 @@ export class Pool {
   }
 }
 
+/** Returns a member's disk number and zone. */
 export function zonedOf({ member }: SetMember): Zoned {
   return { disk: member.number, zone: member.zone };
 }

@@ -11,7 +11,7 @@ import type { Location, ShardPlace } from '../../../base/data/location.js';
 
 /** The first byte of a location tells whether it has digests or is inconsistent. */
 const FORMATS = { plain: 1, digests: 2, inconsistent: 3 } as const;
-/** These bits of the first byte announce the optional fields that end a location. */
+/** The bits of the first byte that announce the optional fields that end a location. */
 const HAS_CLASS = 0x10;
 const HAS_ENCODING = 0x20;
 const BLOB_COUNTERS = 2 ** 32;

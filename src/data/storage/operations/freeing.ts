@@ -314,7 +314,7 @@ export class Freeing {
       this.#sealed.delete(key);
       this.#large.delete(key);
     } catch (thrown) {
-      // It was accounted for. What cannot be read to its end is left alone.
+      // The failure was accounted for. A segment that cannot be read to its end is left alone.
       crashOnBug(thrown);
     } finally {
       this.#checking.delete(key);

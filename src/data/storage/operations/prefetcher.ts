@@ -33,7 +33,7 @@ const SHARD_BYTES_MIN = 512 * KiB;
 
 interface Heat {
   readonly sinceMs: number;
-  /** That were read, a bit each. */
+  /** The regions that were read, one bit for each. */
   regions: number;
   count: number;
   fetched: boolean;

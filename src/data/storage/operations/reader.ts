@@ -245,7 +245,7 @@ export class Reader {
       } catch (error) {
         crashOnBug(error);
         if (rest.length === all.length) throw error;
-        // Those to avoid are verified like all others: where they are good, they are good enough.
+        // The shards to avoid are verified like all others: where they are good, they are good enough.
         await this.#fetch(location, all, 0, out, findings);
       }
       return out;

@@ -48,9 +48,9 @@ export class Syncer {
   readonly #slots = new Semaphore(MOVES_IN_FLIGHT_MAX);
   #running: Promise<boolean> | undefined;
   #next: Promise<boolean> | undefined;
-  /** Their sync failed, and they are not elsewhere yet. Bounded like all unsynced records. */
+  /** The shards whose sync failed, and that are not elsewhere yet. Bounded like all unsynced records. */
   readonly #suspects = new Set<SuspectShard>();
-  /** Those of them whose blobs could not be read when it was tried last. */
+  /** The suspect shards whose blobs could not be read at the last attempt. */
   readonly #unreadable = new Set<SuspectShard>();
   #failure: OperatingError | undefined;
   /** Blobs that nothing points to, until a round has seen all of their records. */

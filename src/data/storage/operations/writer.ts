@@ -292,8 +292,8 @@ export class Writer {
   }
 
   /**
-   * Those that take new shards: active members. Draining ones too where the others are too few, since a shard on one is
-   * better than none.
+   * Returns the members that take new shards: the active ones, and also draining ones where the others are too few,
+   * since a shard on one is better than none.
    */
   #taking(members: readonly SetMember[], count: number, limit: number, taken: readonly Zoned[]): readonly SetMember[] {
     const active = members.filter(({ member }) => member.state === 'active');
