@@ -146,7 +146,10 @@ export const REBUILDS_IN_FLIGHT_MAX = 16;
  * of the next one.
  */
 export const SEARCHED_LAST_SEGMENTS = 2;
-/** It searches all segments at this interval, which costs a request for each record. */
+/**
+ * The interval at which a partition's leader searches all segments for stranded records, which costs a request for each
+ * record.
+ */
 export const FULL_SEARCH_SECONDS = 7 * 86_400;
-/** That search keeps this distance from a failover, and from its last attempt. */
+/** The least time from a failover, or from the last attempt, to a search of all segments. */
 export const FULL_SEARCH_DELAY_MS = 3_600_000;

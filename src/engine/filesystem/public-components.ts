@@ -29,10 +29,10 @@ export class PublicComponents {
   /** Used by a daemon that takes a mount over. */
   readonly takeover: Components['takeover'];
   readonly space: Components['space'];
-  /** The same files, addressed by bucket and key. */
+  /** The namespace's files, addressed by bucket and key. */
   readonly objects: Components['objects'];
   readonly outbox: Components['outbox'];
-  /** The same files, addressed by path. */
+  /** The namespace's files, addressed by path. */
   readonly paths: PathStore;
   readonly snapshots: SnapshotStore;
   readonly mirrors: MirrorStore;

@@ -4,8 +4,8 @@ import { KiB, MiB } from '../../base/limits.js';
 /** A write of at most this size does not wait for memory behind larger writes. */
 export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
 /**
- * Such small writes may exceed the budget by this much, or by a quarter if that is less, not counting the data of
- * waiting writers.
+ * How far small writes may exceed the memory budget: by this much, or by a quarter if that is less, not counting the
+ * data of waiting writers.
  */
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
 /** Large writes wait while this much is being stored, however large the budget is. A `close` queues behind it. */
@@ -56,7 +56,7 @@ export const WRITE_BUFFER_RANGES_MAX = 4096;
  * A window keeps up to this many dirty bytes as separate pieces. Beyond that it gets one buffer for the whole window.
  */
 export const WINDOW_PIECES_BYTES_MAX = 1 * MiB;
-/** The same limit, as a number of pieces. */
+/** The most separate pieces that a window keeps. Beyond that it gets one buffer for the whole window. */
 export const WINDOW_PIECES_MAX = 64;
 /** The concurrent commits caused by memory or time, and those of each pool-wide sync. Each may hold a gather buffer. */
 export const COMMITS_IN_FLIGHT_MAX = 4;
@@ -148,12 +148,12 @@ export const REPACK_RETRY_MS = 60_000;
 export const FREE_SHARE_OF_POOL = 0.1;
 export const FREE_SHARE_OF_UNUSED = 0.25;
 /**
- * It compares the free space with that target this soon after a change, and at this interval, because other programs
- * use space too.
+ * The repacker compares the free space with its target this soon after a change, and also at the interval below,
+ * because other programs use space too.
  */
 export const RECLAIM_DELAY_MS = 200;
 export const RECLAIM_POLL_MS = 60_000;
-/** After it has examined the sparse blobs in vain, it does not do so again for this long. */
+/** After the repacker has examined the sparse blobs in vain, it does not do so again for this long. */
 export const RECLAIM_REST_MS = 5000;
 /**
  * A batch of rewrites takes this many times as long as the index backup that frees its old blobs, if there is room for
@@ -176,7 +176,7 @@ export const SHARED_MEASURE_INTERVAL_MS = 24 * 3_600_000;
 export const SHARED_MEASURE_URGENT_MS = 60_000;
 /** The time between two passes that defragment files and repack the blobs that are at most half in use. */
 export const REPACK_INTERVAL_MS = 300_000;
-/** The same interval while small writes never pause, as with a database. */
+/** The time between two passes that defragment and repack, while small writes never pause, as with a database. */
 export const REPACK_BUSY_INTERVAL_MS = 1_800_000;
 /**
  * A window is defragmented if it has this many extents, small ones on average, and the result has FRAGMENTS_PER_RUN_MIN
@@ -223,7 +223,10 @@ export const ACCOUNT_LIMITS = {
   allPolicyBytes: 2 * MiB,
   /** As in IAM. */
   trustPolicyBytes: 4 * KiB,
-  /** All of them fit one answer on the control socket. The settings include a CA's certificates. */
+  /**
+   * The most identity providers. All of them fit one answer on the control socket. The settings include a CA's
+   * certificates.
+   */
   providers: 20,
   providerBytes: 32 * KiB,
   allKeyPolicyBytes: 4 * MiB,

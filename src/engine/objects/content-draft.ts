@@ -59,7 +59,7 @@ export class ContentDraft implements OwnDraft {
   size = 0;
   /** The class in which the blobs are stored. It must be set before the first write. */
   storageClass = 0;
-  /** The same, if the client has chosen it. */
+  /** The class in which the blobs are stored, if the client has chosen it. */
   chosenClass: number | undefined;
   /** The sender of a part, in whose quotas it counts. */
   owner: Owner | undefined;
@@ -424,7 +424,7 @@ export class ContentDraft implements OwnDraft {
     if (pooled) buffers.leave();
     if (active === undefined) return;
     active.holds--;
-    // This removes the inode unless it has a link. If that fails, `ActiveInodes` tries again later.
+    // Settling removes the inode unless it has a link. If that fails, `ActiveInodes` tries again later.
     await activeInodes.settle(active)?.catch(ignoreFailure);
   }
 }

@@ -42,6 +42,7 @@ export interface Found extends Walk {
   readonly row: InodeRow;
 }
 
+/** Follows names down from a bucket's directory, as far as they lead through directories. */
 export async function walk(tree: TreeReader, bucket: Ino, names: readonly string[]): Promise<Walk> {
   const parents = [bucket];
   for (let parent = bucket; ; parents.push(parent)) {

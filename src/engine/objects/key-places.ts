@@ -80,6 +80,7 @@ export async function nameIn(change: PlaceReader, row: InodeRow): Promise<string
   return undefined;
 }
 
+/** Returns the bucket that contains a name, and the names that lead to it. Undefined outside all buckets. */
 export async function placeOf(
   change: PlaceReader,
   bucketAt: BucketAt,

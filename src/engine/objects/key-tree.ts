@@ -145,8 +145,8 @@ async function admitsWriters(tree: TreeReader, bucket: Ino, { parents }: Walk): 
 }
 
 /**
- * These methods maintain the versions of their key themselves, so each begins with `skipVersioning`. They also report
- * their events.
+ * Gives files their keys, and removes keys, inside a transaction. The methods maintain the versions of their key
+ * themselves, so each begins with `skipVersioning`. They also report their events.
  */
 export class KeyTree {
   constructor(

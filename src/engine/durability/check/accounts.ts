@@ -11,7 +11,10 @@ import { dropRow } from './repairs.js';
 
 const COMMANDS = { group: 'ostraka group remove', policy: 'ostraka policy detach' } as const;
 
-/** It includes the names of damaged rows, which have findings of their own. */
+/**
+ * Returns the names of all users, groups or policies. It includes the names of damaged rows, which have findings of
+ * their own.
+ */
 async function namesIn(reading: Reading, table: 'user' | 'group' | 'policy'): Promise<Set<string>> {
   const names = new Set(table === 'policy' ? BUILT_IN_POLICY_NAMES : []);
   for await (const name of keysOf(reading, TABLES[table], rows.parseAccountKey)) names.add(name);

@@ -38,6 +38,7 @@ import { verifyRow } from '../survey/rows.js';
 import { recreateSnapshot } from './snapshots.js';
 import { parseLoanKey } from '../../../metadata/index/schema/blob-rows.js';
 
+/** The repair of a damaged row, with its description. */
 export interface Remedy {
   /** The description of the repair for the operator. */
   readonly repair: string;

@@ -6,6 +6,7 @@ import type { BlobId } from '../../../base/data/ids.js';
 import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
 import { extents, type Reading } from '../survey/rows.js';
 
+/** A file, live or in a snapshot, that has data in a blob. */
 export interface BlobUser {
   readonly ino: number;
   /** The snapshot that has saved the data, or undefined for the live file. */

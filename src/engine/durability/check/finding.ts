@@ -120,6 +120,7 @@ export interface Finding extends FindingPlace {
 /** Makes a repair in a transaction, after checking that it is still needed. Resolves with false if it was not. */
 export type Repair = (change: MetadataTransaction) => Promise<boolean>;
 
+/** A finding with the function that repairs it, if there is one. */
 export interface Repairable extends Finding {
   readonly apply: Repair | undefined;
 }

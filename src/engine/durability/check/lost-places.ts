@@ -113,7 +113,7 @@ function rewritten(location: Location): Repair {
     tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
     // Shards that were already recorded as bad stay recorded, even though their headers are intact.
     if (missing.length > 0) await recordMissing(blob, missing)(tx);
-    // This makes the next mount search for other records of the blob.
+    // Deleting these markers makes the next mount search for other records of the blob.
     tx.delete(cleanStopKey());
     tx.delete(lastSearchKey());
     tx.delete(lastPassesKey());

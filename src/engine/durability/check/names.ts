@@ -303,7 +303,7 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
  * it.
  */
 async function checkReach(reading: Reading, findings: Findings, row: InodeRow): Promise<void> {
-  // This is Floyd's cycle detection. Most directories are near the root, so the walk is short.
+  // The loop is Floyd's cycle detection. Most directories are near the root, so the walk is short.
   let slow = row.ino;
   let fast = row.ino;
   let lowest = row.ino;

@@ -18,6 +18,7 @@ import type { Findings, Repair } from './finding.js';
 import { findPlaces } from './lost-places.js';
 import { blobs, locationIn, type Reading } from '../survey/rows.js';
 
+/** How much of each shard record a check reads: only its header, or all its data. */
 export type RecordDepth = 'headers' | 'frames';
 
 export interface RecordsReport {

@@ -65,7 +65,8 @@ export interface JobKind {
   /** The job only reads. It may run on a read-only pool, and then writes no rows. */
   readonly readsOnly?: boolean;
   /**
-   * Its result is stored in the index even if the pool was opened read-only, because the pool's health depends on it.
+   * The job's result is stored in the index even if the pool was opened read-only, because the pool's health depends on
+   * it.
    */
   readonly alwaysRecorded?: boolean;
   /**

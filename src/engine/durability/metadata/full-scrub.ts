@@ -14,7 +14,9 @@ export interface FullScrubResult extends ScrubResult {
   readonly metadata?: MetadataReport;
 }
 
-/** These fields are stored in the same object as the shard scrub's cursor. */
+/**
+ * The progress of a full scrub's metadata part. Its fields are stored in the same object as the shard scrub's cursor.
+ */
 interface Cursor {
   /** Set once the metadata is done. */
   readonly metadata?: MetadataReport;

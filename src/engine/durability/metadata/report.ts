@@ -38,6 +38,7 @@ export const PART_NAMES: Readonly<Record<MetadataPart, string>> = {
   backup: 'index backup',
 };
 
+/** Sums up the verified metadata items in a report. */
 export function reportOf(items: readonly MetadataItem[]): MetadataReport {
   const those = (wanted: Outcome['state']): MetadataItem[] => items.filter(({ state }) => state === wanted);
   const damaged = those('damaged');

@@ -9,6 +9,7 @@ import type { ExportAbout } from '../../../metadata/index/export-format.js';
 import { ExportReader } from '../../../metadata/index/export.js';
 import { listBackups, newestFirst, readBackup, type BackupFile } from './index-backups.js';
 
+/** A position in the index's log, with its epoch. */
 export type IndexPoint = Pick<ExportAbout, 'epoch' | 'position'>;
 
 export interface BackupCopy extends BackupFile {

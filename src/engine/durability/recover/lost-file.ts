@@ -27,7 +27,7 @@ const PIECE_BYTES = 64 * KiB;
 /** The chunks of a compressed or encrypted blob are multiples of this size. */
 const CHUNK_BYTES_MIN = 4 * KiB;
 const EXTENT_ROWS = 32;
-/** These errors show that a record is bad. Any other may pass. */
+/** The errors that show that a record is bad. Any other may pass. */
 const BAD_RECORD: readonly string[] = ['EBADMSG', 'ENODATA', 'EIO'];
 
 export interface FileId {

@@ -10,6 +10,7 @@ export interface RebuildAllowance {
   readonly headroomShare: number;
 }
 
+/** What the repair jobs need to know about the shards on disks that count as dead. */
 export interface DeadShards {
   /** Whether dead disks have shards that may be rebuilt now. */
   readonly hasShards: boolean;

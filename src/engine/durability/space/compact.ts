@@ -32,7 +32,7 @@ export interface CompactResult {
 
 export class Compact implements JobKind {
   readonly kind = 'compact';
-  /** It runs beside the other jobs, which may need its space. */
+  /** Compaction has no priority, so it runs beside the other jobs, which may need its space. */
   readonly priority = undefined;
 
   constructor(private readonly options: CompactOptions) {}

@@ -24,7 +24,9 @@ export interface SearchScopeOptions {
   readonly clock: Pick<Clock, 'now' | 'monotonicMs'>;
 }
 
-/** Its asynchronous methods must not overlap. */
+/**
+ * Decides which segments a partition's search for stranded records covers. Its asynchronous methods must not overlap.
+ */
 export class SearchScope {
   #wantsAll = false;
   #notBeforeMs: number;

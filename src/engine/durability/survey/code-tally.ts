@@ -12,7 +12,7 @@ export interface CodeContent {
   readonly lacking: number;
   /** Another partition stores them, and may have moved their shards to any disk. */
   readonly isBorrowed: boolean;
-  /** Their size before redundancy, unless they are borrowed. */
+  /** The size of the blobs before redundancy, unless they are borrowed. */
   bytes: number;
   /** The disks that hold their intact shards. */
   readonly disks: Set<DiskNumber>;

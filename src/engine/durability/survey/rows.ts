@@ -84,6 +84,7 @@ async function* decoded<T>(
   }
 }
 
+/** A decoded row of the table that orders a directory's entries. */
 export interface Order extends OrderRow {
   readonly parent: number;
   readonly cookie: number;

@@ -44,7 +44,7 @@ export interface ApplyPlan {
   readonly directory: Ino;
   /** The state in which `locate` and `keep` find their nodes. It is undefined if the records build the whole tree. */
   readonly base: SavedState | undefined;
-  /** If it is defined, the records lead back to this snapshot, and `keep` takes the content that the node has there. */
+  /** The snapshot to which the records lead back, if any. Then `keep` takes the content that the node has there. */
   readonly origin?: SavedState | undefined;
   /** The spool of the data. */
   readonly data: Ino;

@@ -7,6 +7,7 @@ import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
 import { savedIn, slices, type Span, without } from '../../namespace/content/saved-ranges.js';
 import type { SavedState, Source } from '../snapshots/saved-state.js';
 
+/** A file as it is in one state of the tree. */
 export interface SavedFile {
   readonly state: SavedState;
   readonly row: InodeRow;
@@ -14,6 +15,7 @@ export interface SavedFile {
   readonly missing?: Span | undefined;
 }
 
+/** A range of a file to send: an extent that must be read, or a range that the receiver keeps from the base. */
 export type Piece = Extent | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number };
 
 /** Pieces in order. The list is complete up to `end`. */

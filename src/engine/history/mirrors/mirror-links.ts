@@ -29,7 +29,7 @@ import { inconsistent, type ReceiverDependencies, receivingAt } from './receipts
  */
 const RAISED_COUNTER_MAX = 2 ** 36;
 
-/** Its directory is an inode of this pool. */
+/** The position of a name or a version whose directory is an inode of this pool. */
 export type LocalPlace = NamePlace | VersionPlace;
 
 export class MirrorLinks {

@@ -16,7 +16,10 @@ import { LockError, protectionOf, type TrustedMs } from '../../namespace/api/loc
  */
 export type KeptLocks = 'all' | 'compliance' | 'others' | 'none';
 
-/** Such a retention lets the mount change a current file, and a receiver then replaces the inode. */
+/**
+ * Returns true if a visible inode has a soft retention. Such a retention lets the mount change a current file, and a
+ * receiver then replaces the inode.
+ */
 const isSoft = ({ flags }: InodeRow): boolean =>
   (flags & (INODE_SOFT_RETENTION | INODE_HIDDEN)) === INODE_SOFT_RETENTION;
 

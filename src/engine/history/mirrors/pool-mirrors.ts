@@ -40,8 +40,8 @@ const isUnfinished = ({ receipt }: MirrorRow): boolean => receipt !== undefined 
 export class PoolMirrors implements api.MirrorStore {
   readonly #dependencies: PoolMirrorsOptions & ReceiverDependencies;
   /**
-   * It is held during a publication. The receivers bound the waiters, and the requests for a snapshot get EAGAIN beyond
-   * its limit.
+   * The lock that is held during a publication. The receivers bound the waiters, and the requests for a snapshot get
+   * EAGAIN beyond its limit.
    */
   readonly #publishing = new Mutex(1024);
   /** One entry for each receiver or command that uses a directory. A directory that is still to be made is 0. */

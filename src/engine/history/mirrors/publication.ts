@@ -34,7 +34,7 @@ import { SavedTree } from './saved-tree.js';
 import { readRecords, sharedNodes, type SpooledRecord, spoolRow } from './spool.js';
 import { TreeDiff } from './tree-diff.js';
 
-/** These failures pass, so the work is tried again. Any other makes the receiver undo the changes. */
+/** The transient errors, after which the work is tried again. Any other makes the receiver undo the changes. */
 const PASSING_CODES: readonly string[] = ['ENOSPC', 'EROFS', 'EBUSY', 'EAGAIN', 'ECANCELED', 'ETIMEDOUT'];
 const NOTES_MAX = 100;
 /** The records of a revert that are applied at a time. Each can hold a list of parts. */

@@ -34,6 +34,7 @@ import { pathText, rowAt } from './tree-states.js';
 /** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
 const ROW_BYTES_PER_RECORD_BYTE = 8;
 
+/** What a receiver needs from the service that has opened it. */
 export interface ReceiverHost {
   /** Runs `begin` once no other mirror changes, and then the publication. */
   publish(publication: Publication, begin: () => Promise<void>): Promise<void>;

@@ -44,6 +44,7 @@ export interface Link {
   readonly deleted?: Time | undefined;
 }
 
+/** Returns the directory of a name, or the bucket of a version. */
 export const directoryOf = (place: NamePlace | VersionPlace): Ino =>
   place.kind === 'name' ? place.parent : place.bucket;
 
@@ -158,7 +159,7 @@ export class SavedTree {
     });
   }
 
-  /** Also visits the links that the tree leaves out. */
+  /** Visits each link of a directory, including those that the tree leaves out. */
   async eachStoredLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
     for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS))) {
       for (const { value } of rows) {

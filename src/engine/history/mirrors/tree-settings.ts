@@ -86,8 +86,8 @@ export async function readSettings(
 }
 
 /**
- * It follows the files, which may be over a limit, and can be repeated. A quota, class or rule that the top has already
- * stays.
+ * Applies the settings of a received tree. It runs after the files have arrived, which may be over a limit, and can be
+ * repeated. A quota, class or rule that the top has already stays.
  */
 export async function applySettings(
   dependencies: ReceiverDependencies,

@@ -86,6 +86,7 @@ export async function stateOf(
   return afterPurges(snapshots, snapshot, ino, state);
 }
 
+/** Returns the states of a directory that the pool's snapshots hold. */
 export async function keptStates(
   { index, snapshots }: MetadataStore,
   pool: Uuid,

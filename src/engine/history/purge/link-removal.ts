@@ -25,6 +25,7 @@ import type { States } from '../../namespace/transactions/timeline.js';
 import type { BucketInStates, HistoryLink, NameLink } from '../search/tree-history.js';
 import type { RowEditor } from './row-editor.js';
 
+/** A link that a purge removes from snapshots. */
 export interface Removal {
   readonly link: HistoryLink;
   /** True if its directory stays, and must count one entry less. */

@@ -60,7 +60,8 @@ export class InodeMatcher {
   constructor(private readonly run: RollbackRun) {}
 
   /**
-   * It may return false for a file with equal bytes in other blobs, which then is replaced. Only a locked file is read.
+   * Returns true if a file has the same content as in the snapshot. It may return false for a file with equal bytes in
+   * other blobs, which then is replaced. Only a locked file is read.
    */
   async hasContent(source: InodeRow, row: InodeRow): Promise<boolean> {
     const { state, live, dependencies, snapshot } = this.run;

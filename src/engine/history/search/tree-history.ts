@@ -43,6 +43,7 @@ export interface InodeInStates {
   readonly states: States;
 }
 
+/** A name in a directory, with the states of the tree in which it leads to its inode. */
 export interface NameLink extends InodeInStates {
   readonly kind: 'name';
   readonly parent: Ino;
@@ -63,7 +64,7 @@ export type HistoryLink = NameLink | VersionLink;
 export interface ResolvedPath {
   /** The directories on the way, each with the number of names that lead to it. */
   readonly above: readonly (InodeInStates & { readonly depth: number })[];
-  /** It is empty for the root. */
+  /** The links that the path's last name has had. Empty for the root. */
   readonly links: readonly NameLink[];
 }
 

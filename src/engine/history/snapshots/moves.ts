@@ -11,6 +11,7 @@ import { DIFF_MOVES_MAX, PATH_DIRECTORIES_MAX } from '../limits.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { Entry, Name, StatePaths } from './state-paths.js';
 
+/** A file or directory that has moved between two states of the tree. */
 export interface Move {
   readonly ino: Ino;
   readonly type: number;

@@ -41,7 +41,7 @@ export interface RestoreDependencies
 
 export type Path = readonly string[];
 
-/** These concern one path, so the restore continues with the next. */
+/** The errors that concern only one path, so the restore continues with the next. */
 export const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
   'EPERM',
   'EISDIR',

@@ -93,7 +93,10 @@ export class RestoredSettings {
     this.run.omit(path, 'storage-class', `the storage class is ${classes.nameOf(classOf(row))}, because ${reason}`);
   }
 
-  /** It follows the directory's contents, which may have been over the limit. */
+  /**
+   * Restores a directory's quota. It runs after the directory's contents are restored, which may have been over the
+   * limit.
+   */
   async quota(source: InodeRow, ino: Ino, path: Path): Promise<void> {
     if (source.quota !== source.ino) return;
     const { run } = this;
@@ -130,7 +133,8 @@ export class RestoredSettings {
   }
 
   /**
-   * It follows the file's last name and the directory's contents, which the lock would refuse.
+   * Restores an inode's lock. It runs after the file's last name and the directory's contents are restored, which the
+   * lock would refuse.
    * @param obstacle why the inode must not be locked
    */
   async lock(source: InodeRow, ino: Ino, path: Path, obstacle?: string): Promise<void> {

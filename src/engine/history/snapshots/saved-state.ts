@@ -27,6 +27,7 @@ import { extentOfRow, type ContentId } from '../../namespace/content/content.js'
 import { clipped, savedContent, savedIn, slices, without, type Span } from '../../namespace/content/saved-ranges.js';
 import { ExcludedEntries } from './excluded-entries.js';
 
+/** The part of the index's interface that reads rows. */
 export type Source = Pick<IndexStore, 'get' | 'scan'>;
 
 /** The least number of saved rows that a scan reads at a time. */
@@ -84,7 +85,7 @@ export type StateChoice = Pick<SnapshotRow, 'id' | 'excluded'>;
 export const PRESENT: StateChoice = { id: Infinity };
 
 export class SavedState {
-  /** That of the snapshot, or Infinity for the live rows. */
+  /** The id of the snapshot, or Infinity for the live rows. */
   readonly id: number;
   readonly #excluded: ExcludedEntries | undefined;
 

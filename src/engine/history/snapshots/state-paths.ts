@@ -14,11 +14,13 @@ import { PATH_DIRECTORIES_MAX } from '../limits.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { SavedState } from './saved-state.js';
 
+/** A name in a directory. */
 export interface Name {
   readonly parent: Ino;
   readonly name: string;
 }
 
+/** A directory entry with its name and its directory. */
 export type Entry = Name & DirentRow;
 
 export function nameInKey(key: Uint8Array): Name {

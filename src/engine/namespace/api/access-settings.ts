@@ -10,19 +10,22 @@ export const ACCESS_SETTINGS = {
   ownership: 'ownership',
   /** The names of the Block Public Access settings that are on, separated by commas. */
   publicBlocks: 'public-access-block',
-  /** It is set before the first object of the bucket gets an ACL. It is empty, or holds what `aclIdOf` returns. */
+  /**
+   * Marks a bucket whose objects may have ACLs. It is set before the first object of the bucket gets an ACL. It is
+   * empty, or holds what `aclIdOf` returns.
+   */
   objectAcls: 'object-acls',
   /**
-   * It holds what `aclIdOf` returned before the bucket first moved, because the bucket has another directory in each
-   * partition.
+   * The id that ties ACLs to the bucket. It holds what `aclIdOf` returned before the bucket first moved, because the
+   * bucket has another directory in each partition.
    */
   aclId: 'acl-id',
 } as const;
 
 export const WEBSITE_SETTING = 'website';
 /**
- * If it is `refuse`, anonymous requests get no private file. It is `serve` by the operator's choice, and absent in
- * websites of release 0.3.0.
+ * The setting for a website's private files. If it is `refuse`, anonymous requests get no private file. It is `serve`
+ * by the operator's choice, and absent in websites of release 0.3.0.
  */
 export const PRIVATE_FILES_SETTING = 'private-files';
 

@@ -30,7 +30,10 @@ export interface Provider extends ProviderRow {
   readonly secrets: ProviderRow['sealed'] | undefined;
 }
 
-/** These policies can be attached although they have no row. The S3 front end has their documents. */
+/**
+ * The names of the built-in policies, which can be attached although they have no row. The S3 front end has their
+ * documents.
+ */
 export const BUILT_IN_POLICY_NAMES: readonly string[] = [
   'admin',
   'own-buckets',
@@ -49,7 +52,7 @@ export const KEY_ID = /^[\w+.@-]{3,128}$/;
 export interface AccountView {
   user(name: string): User | undefined;
   users(): User[];
-  /** Their names stay reserved. */
+  /** Returns the deleted users, whose names stay reserved. */
   deletedUsers(): { readonly name: string }[];
   group(name: string): Group | undefined;
   groups(): Group[];
@@ -75,7 +78,9 @@ export interface AccountEdit extends AccountView {
   readonly nowSeconds: number;
   /** @throws OperatingError EEXIST if the name is that of a deleted user, unless `reuseName` is true */
   putUser(user: User, reuseName?: boolean): User;
-  /** Also deletes the user's keys, and removes the user from the roles that trust it. The user must own no bucket. */
+  /**
+   * Deletes a user and the user's keys, and removes the user from the roles that trust it. The user must own no bucket.
+   */
   deleteUser(name: string): void;
   putGroup(group: Group): Group;
   deleteGroup(name: string): void;

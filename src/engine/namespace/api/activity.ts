@@ -6,7 +6,7 @@ import { withFinally, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 
 /**
- * This much of the pause before a request counts as busy. A program that sends one request after another leaves no room
+ * How much of the pause before a request counts as busy. A program that sends one request after another leaves no room
  * for a seek.
  */
 const GAP_MS = 2;

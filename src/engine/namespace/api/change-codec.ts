@@ -35,7 +35,10 @@ import {
  */
 export const CARRIED_FLAGS = INODE_IMPLICIT | INODE_LOCK_FLAGS | INODE_SOFT_RETENTION | INODE_ORDINARY_PATH;
 const PARTS_MAX = 10_000;
-/** This has room for that many parts with checksums that a customer key has sealed. No other field is as large. */
+/**
+ * The largest encoded list of an object's parts. It has room for the maximum number of parts with checksums that a
+ * customer key has sealed. No other field is as large.
+ */
 const PARTS_BYTES_MAX = 900 * KiB;
 /** A bucket has fewer settings. The limits of a pool do not count their names, or the short ones. */
 const SETTINGS_MAX = 32;

@@ -10,7 +10,10 @@ import type { Path } from './path-store.js';
 export const exclusionsSchema = v.object({ top: texts, patterns: texts, caches: flag });
 export type Exclusions = Infer<typeof exclusionsSchema>;
 
-/** These come from the Cache Directory Tagging Specification. */
+/**
+ * The name of the file that marks a cache directory. It and the signature below come from the Cache Directory Tagging
+ * Specification.
+ */
 export const CACHE_TAG = 'CACHEDIR.TAG';
 export const CACHE_SIGNATURE = 'Signature: 8a477f597d28d172789f06886806bc55';
 
@@ -39,7 +42,7 @@ export function checkPatterns(patterns: readonly string[]): void {
   }
 }
 
-/** Both Unicode forms of a name match alike. Upper and lower case differ. */
+/** Matches paths against patterns. Both Unicode forms of a name match alike. Upper and lower case differ. */
 export class PathMatcher {
   readonly #rules: Ignore;
   #matcher: Ignore | undefined;

@@ -31,6 +31,7 @@ export function choosePaths(paths: readonly Path[]): PathChoice {
   return { path: first.slice(0, depth), included: outer.map((path) => path.slice(depth)) };
 }
 
+/** Returns the full paths that a transfer is limited to. */
 export function chosenPaths({ path, included }: PathChoice): Path[] {
   return included?.map((rest) => [...path, ...rest]) ?? [path];
 }

@@ -8,7 +8,7 @@ import type { BlobSource } from '../../../data/storage/api/direct.js';
 
 /** References to blobs that a crash releases. */
 export interface HeldBlobs {
-  /** It never fails: a release that is refused is repeated in the background. */
+  /** Releases the references. It never fails: a release that is refused is repeated in the background. */
   close(): Promise<void>;
 }
 
@@ -19,6 +19,7 @@ export interface Borrowed extends HeldBlobs {
   readonly lenders: ReadonlySet<number>;
 }
 
+/** Borrows blobs from other partitions. */
 export interface Loans {
   /**
    * Resolves when the loans are durable at their lenders.
@@ -45,8 +46,8 @@ export interface BlobOrigin extends Claim {
 export interface LoanRequest {
   readonly borrower: number;
   /**
-   * It rises with each request, also from one leader to the next. The lender refuses a request that a later one has
-   * overtaken.
+   * The request's serial number. It rises with each request, also from one leader to the next. The lender refuses a
+   * request that a later one has overtaken.
    */
   readonly serial: number;
   readonly claims: readonly Claim[];
@@ -128,7 +129,7 @@ export interface LoanPeers {
    * and be durable.
    */
   readonly call: LoanCall;
-  /** Without them, the lenders' leaders read all borrowed data. */
+  /** Direct access to the other partitions' stores. Without it, the lenders' leaders read all borrowed data. */
   readonly stores?: OtherStores | undefined;
   /**
    * Implements `LoanService.prove` for a blob of this partition. That takes the state of the disks, which a namespace

@@ -26,7 +26,7 @@ export interface Retention {
 }
 
 export interface Lock {
-  /** It stays after its end, as in S3, but has no effect then. */
+  /** The retention, if any. It stays after its end, as in S3, but has no effect then. */
   readonly retention: Retention | undefined;
   readonly legalHold: boolean;
   readonly immutable: boolean;

@@ -22,6 +22,7 @@ export interface Mark {
   readonly isSuspect: boolean;
 }
 
+/** Returns a short digest of a text, or "-" for an empty one. */
 export const digestOf = (text: string): string =>
   text === '' ? '-' : sha256Of(text).toString('base64url').slice(0, 12);
 

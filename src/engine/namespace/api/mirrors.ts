@@ -40,6 +40,7 @@ export interface Outgoing {
   revisits?(id: NodeId): boolean;
 }
 
+/** Which parts of a tree a sender lists for browsing. */
 export interface BrowseScope {
   readonly withContent: boolean;
   /** Tells whether a directory's entries are wanted. Without content, the caller has had the directory's `node`. */
@@ -95,7 +96,7 @@ export interface SendOptions {
 export interface ReceiveOptions {
   /** The id of this pool. */
   readonly pool: Uuid;
-  /** It is made if it is missing, with its parents. */
+  /** The path of the receiving directory. The directory is made if it is missing, with its parents. */
   readonly path: readonly string[];
   readonly transfer: Transfer;
   /**
@@ -116,6 +117,7 @@ export interface ReceiveOptions {
   readonly plan?: (() => Promise<RestorePlan>) | undefined;
 }
 
+/** The result of receiving a transfer. */
 export interface Received {
   /** The snapshot that holds the new state. */
   readonly snapshot: Snapshot;
@@ -123,6 +125,7 @@ export interface Received {
   readonly notes: readonly string[];
 }
 
+/** A mirror's row, with its path and its last failure. */
 export interface Mirror extends MirrorRow {
   readonly path: readonly string[];
   /** Why the last attempt to apply its changes failed. Until one succeeds, the mirror shows the old state. */

@@ -233,7 +233,10 @@ export interface PutOptions {
   readonly precondition?: Precondition | undefined;
   /** By default the object gets the class that its draft was given, or else that of its directory. */
   readonly storageClass?: number | undefined;
-  /** It needs a bucket with Object Lock. Without a retention, the bucket's default applies. */
+  /**
+   * The retention and legal hold of the new object. It needs a bucket with Object Lock. Without a retention, the
+   * bucket's default applies.
+   */
   readonly lock?: ObjectLock | undefined;
   readonly cause?: Cause | undefined;
 }
@@ -257,6 +260,7 @@ export interface DeleteOptions {
   readonly sparesWriters?: true;
 }
 
+/** The result of deleting a key or a version. */
 export interface Deleted {
   /** False if the key, or the given version, did not exist. */
   readonly existed: boolean;
@@ -349,7 +353,10 @@ export interface Upload extends UploadName {
   readonly checksumType: string;
   /** The lock of the completed object; see `PutOptions`. */
   readonly lock?: ObjectLock | undefined;
-  /** Without it, the completed object gets the class of its directory. `get` and `list` then report that class. */
+  /**
+   * The storage class that was chosen for the upload. Without it, the completed object gets the class of its directory.
+   * `get` and `list` then report that class.
+   */
   readonly storageClass?: number | undefined;
   /** Headers of the first request, which the front end needs to authorise the later ones. */
   readonly headers?: ReadonlyMap<string, string> | undefined;
@@ -452,9 +459,12 @@ export interface NewBucket {
 export interface VersioningChange {
   /** A bucket with Object Lock cannot be suspended. */
   readonly state?: 'enabled' | 'suspended' | undefined;
-  /** It needs enabled versioning, and cannot be switched off. */
+  /** Switches Object Lock on. Object Lock needs enabled versioning, and cannot be switched off. */
   readonly objectLock?: true | undefined;
-  /** It needs Object Lock, and applies to versions that are written later. Null removes it. */
+  /**
+   * The bucket's default retention. It needs Object Lock, and applies to versions that are written later. Null removes
+   * it.
+   */
   readonly defaultRetention?: DefaultRetention | null | undefined;
 }
 

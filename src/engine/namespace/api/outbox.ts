@@ -56,7 +56,7 @@ export type EventName = (typeof EVENT_NAMES)[number];
 
 /** What has made a change of a key. */
 export interface Cause {
-  /** It is needed only where the change alone does not tell. */
+  /** How the change was made. It is needed only where the change alone does not tell. */
   readonly way?: 'Post' | 'Copy' | 'lifecycle' | undefined;
   readonly user?: string | undefined;
   readonly address?: string | undefined;
@@ -75,7 +75,7 @@ const rule = {
 export const notificationRuleSchema = v.object({
   ...rule,
   suffix: v.optional(text, ''),
-  events: about('Such as "s3:ObjectCreated:*".', texts),
+  events: about('The events that the rule selects, such as "s3:ObjectCreated:*".', texts),
   element: about(
     'The kind of XML element that the S3 API shows.',
     v.optional(v.picklist(['Queue', 'Topic', 'CloudFunction'])),
@@ -138,6 +138,7 @@ export function isEventPattern(pattern: string): boolean {
   return FOREIGN_EVENTS.test(pattern) || OTHER_EVENTS.test(pattern);
 }
 
+/** Returns true if a filter matches an event's name and key. */
 export function selects(
   { events, prefix, suffix }: EventFilter,
   { name, key }: Pick<EventRow, 'name' | 'key'>,
@@ -180,7 +181,7 @@ export interface Outbox {
    * InvalidBucketState
    */
   setRules(bucket: BucketRow, change: (old: BucketRules) => Partial<BucketRules>): Promise<BucketRules>;
-  /** It must precede a change whose cause has `isReplica`. */
+  /** Turns on the pool's outbox feature. It must precede a change whose cause has `isReplica`. */
   enable(): Promise<void>;
   replicationStatus(bucket: BucketRow, key: string, version: number): Promise<ReplicationStatus | undefined>;
   /** Whether a target of the bucket's rules lacks the version, or a running scan may still find that it does. */

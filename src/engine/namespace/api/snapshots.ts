@@ -86,7 +86,7 @@ export interface SavedObject {
   readonly size: number;
   readonly extents: () => Promise<readonly Extent[]>;
   readonly storageClass: number;
-  /** Its mode or a directory keeps users of the mount out. */
+  /** True if the file's mode or a directory keeps users of the mount out. */
   readonly isPrivate: boolean;
   readonly options: PutOptions;
 }
@@ -208,8 +208,8 @@ export interface SnapshotOptions {
   /** With 'index', a pool that has no room for file data takes the snapshot too. */
   readonly needsRoom?: 'data' | 'index';
   /**
-   * Without it, the snapshot leaves out the excluded directories, and has the earlier format while a node could not
-   * lead a partition with full snapshots.
+   * Requires a full snapshot. Without it, the snapshot leaves out the excluded directories, and has the earlier format
+   * while a node could not lead a partition with full snapshots.
    */
   readonly needsFull?: boolean;
   /** A partition gives it. While a node could not read it, the snapshot has none. */

@@ -25,7 +25,7 @@ export interface NodeAttributes {
   readonly uid: number;
   readonly gid: number;
   readonly rdev: number;
-  /** It is 0 for a directory. */
+  /** The size in bytes, or 0 for a directory. */
   readonly size: number;
   readonly atime: Time;
   readonly mtime: Time;
@@ -37,7 +37,7 @@ export interface NodeAttributes {
   readonly version: number;
   /** As the inode stores it. */
   readonly etag: string;
-  /** It is empty for STANDARD. */
+  /** The name of the storage class. Empty for STANDARD. */
   readonly storageClass: string;
   /**
    * The target of a symbolic link, and the values of the rows "object" and "object parts". Each is empty if there is
@@ -48,6 +48,7 @@ export interface NodeAttributes {
   readonly parts: Buffer;
 }
 
+/** The position of a link in a tree: a name in a directory. */
 export interface NamePlace {
   readonly kind: 'name';
   readonly parent: NodeId;
@@ -88,7 +89,10 @@ export interface ShareChange {
   readonly inBase?: TreePath | undefined;
 }
 
-/** These describe the content of the last `node`, in ascending order. What none of them covers is a hole. */
+/**
+ * A range of a file's content. Such changes describe the content of the last `node`, in ascending order. What none of
+ * them covers is a hole.
+ */
 export type ContentChange =
   /** The range is as in the node's `base`. */
   | { readonly kind: 'keep'; readonly offset: number; readonly bytes: number }
@@ -97,6 +101,7 @@ export type ContentChange =
   | { readonly kind: 'data'; readonly offset: number; readonly bytes: number; readonly data: Buffer }
   | ShareChange;
 
+/** A change of a tree's nodes and links, as opposed to the content of a file. */
 export type StructureChange =
   /**
    * Says where the base has a node. It precedes every other use of that node, and a receiver that knows the ids can
@@ -127,6 +132,7 @@ export type StructureChange =
   /** Makes a directory a bucket, changes that bucket, or ends it. */
   | { readonly kind: 'bucket'; readonly id: NodeId; readonly bucket: CarriedBucket | undefined };
 
+/** One of the changes that turn one state of a tree into another. */
 export type Change = Carrying<
   TablesWith<'sent', 'record'>,
   { inode: 'node'; xattr: 'xattr'; extent: 'data'; bucket: 'bucket' },

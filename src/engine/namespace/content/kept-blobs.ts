@@ -71,7 +71,7 @@ export class KeptBlobs {
   readonly #options: KeptBlobsOptions;
   /** No backup refers to this blob or a later one. */
   #backedUpBelow: BlobId;
-  /** It begins with the epoch, so that it rises across restarts. */
+  /** The stamp that a move records now. It begins with the epoch, so that it rises across restarts. */
   #stamp: number;
 
   constructor(options: KeptBlobsOptions) {

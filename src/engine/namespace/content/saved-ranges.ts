@@ -27,6 +27,7 @@ import type { SnapshotSet } from '../transactions/snapshot-set.js';
 type Content = Pick<InodeRow, 'ino' | 'generation'>;
 type Source = Pick<IndexStore, 'scan'>;
 
+/** A range of bytes. */
 export interface Span {
   readonly start: number;
   /** Exclusive. */
@@ -52,6 +53,7 @@ export function savedContent(ino: number, id: number): Content {
 export const bytesOfSpans = (spans: readonly Span[]): number =>
   spans.reduce((sum, { start, end }) => sum + end - start, 0);
 
+/** Returns the parts of the spans that lie between two offsets. */
 export function clipped<T extends Span>(spans: readonly T[], start: number, end: number): T[] {
   return spans.flatMap((span) =>
     span.end > start && span.start < end

@@ -88,7 +88,10 @@ const NO_CAPACITY: PoolCapacity = {
 export class Space {
   /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
   reclaimer: Reclaimer = async () => false;
-  /** The same for the blobs that are kept for the newest index backup. It writes another backup. */
+  /**
+   * Frees the blobs that are kept for the newest index backup, and returns true if there were any. It writes another
+   * backup.
+   */
   keptReclaimer: Reclaimer = async () => false;
   /** Returns why the last release of those blobs has failed, if it has. */
   releaseFailure: () => OperatingError | undefined = () => undefined;
@@ -314,7 +317,10 @@ export class Space {
     return this.#gainBy(this.reclaimer);
   }
 
-  /** The same for the blobs that are kept for the newest index backup. */
+  /**
+   * Waits until the blobs that are kept for the newest index backup are free. Resolves with false if no space was
+   * gained.
+   */
   freeKept(): Promise<boolean> {
     return this.#gainBy(this.keptReclaimer);
   }

@@ -44,6 +44,7 @@ export interface FilePlace {
   readonly offset: number;
 }
 
+/** The extents of a range of a file, or of its first part. */
 export interface ExtentRun {
   /** The extents in order. The first and the last may extend past the range. */
   readonly extents: readonly Extent[];

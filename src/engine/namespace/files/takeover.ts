@@ -44,7 +44,10 @@ interface Dependencies {
   readonly writeBack: WriteBack;
 }
 
-/** This caller makes the namespace set the times of restored data, because the kernel does not send them again. */
+/**
+ * The caller for writes that restore data. It makes the namespace set the times of restored data, because the kernel
+ * does not send them again.
+ */
 const OURSELVES: Caller = { uid: 0, gid: 0, pid: 0 };
 
 export class NamespaceTakeover {

@@ -29,7 +29,7 @@ export const PASSED_OVER = -Infinity;
 export interface OpenFile {
   readonly handle: Handle;
   readonly active: ActiveInode;
-  /** Its index in `ActiveInode.handles`. */
+  /** The index of this open file in `ActiveInode.handles`. */
   at: number;
   readonly writes: boolean;
   /** True if it was opened with O_APPEND, or by an earlier daemon. */

@@ -9,7 +9,7 @@ import type { Ino } from '../api/namespace.js';
 
 const PAGE_INODES = 64;
 const SLAB_PAGES = 1024;
-/** This value marks a count that is too large for a byte and is kept in a map. */
+/** The value that marks a count that is too large for a byte and is kept in a map. */
 const MANY = 255;
 
 export class LookupCounts {

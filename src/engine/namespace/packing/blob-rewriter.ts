@@ -44,6 +44,7 @@ export interface Source {
   readonly bytes: number;
 }
 
+/** Describes a blob to rewrite: its users in order, and the merged ranges that they cover. */
 export function sourceOf(blob: BlobId, unordered: readonly BlobUser[]): Source {
   const users = unordered.toSorted((a, b) => a.extent.blobOffset - b.extent.blobOffset);
   const spans: { start: number; end: number }[] = [];
@@ -88,6 +89,7 @@ function movesInto(blob: BlobId, { source, blobOffset: first }: Copy, users: rea
   return moves;
 }
 
+/** The result of copying the used ranges of some blobs into a new one. */
 export interface Rewritten {
   /** The length of the extents that were replaced. Shared data counts once for each. */
   readonly extentBytes: number;
@@ -105,7 +107,8 @@ export interface RewriteOptions {
   /** The new blob may use the reserve of the disks. Only a rewrite that frees more than it takes may ask for that. */
   readonly usesReserve?: boolean;
   /**
-   * Such a blob is compressed even if its class no longer is, because it could otherwise be larger than the old ones.
+   * Whether a new blob that uses the reserve is compressed even if its class no longer is, because it could otherwise
+   * be larger than the old ones.
    */
   readonly compresses?: boolean;
   /** The sources have all users of their blobs, and the extents that replace those meanwhile are to move too. */

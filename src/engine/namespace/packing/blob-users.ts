@@ -25,7 +25,9 @@ export function blobExtentOf(metadataStore: MetadataStore, row: Row): BlobUser['
   return extent?.kind === 'blob' ? extent : undefined;
 }
 
-/** Also returns undefined if the blob is not wanted. */
+/**
+ * Returns the user of a blob that a row describes. Undefined if the row refers to no blob, or the blob is not wanted.
+ */
 export function blobUserOf(
   metadataStore: MetadataStore,
   row: Row,

@@ -125,7 +125,7 @@ export class Defragmenter {
       isComplete &&= isStored;
       done.windows++;
       done.windowBytes += packed.reduce((sum, { data }) => sum + data.length, 0);
-      // This leaves half of the time to other work.
+      // The pause leaves half of the time to other work.
       await clock.sleep(Math.max(REPACK_PAUSE_MS, clock.monotonicMs() - fromMs));
       await between();
     }

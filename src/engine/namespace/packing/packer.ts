@@ -291,7 +291,7 @@ export class Packer {
     return this.#alone(async () => {
       const { repacker, meter, clock } = this.#options;
       let sinceMs = clock.monotonicMs();
-      // This leaves half of the time to other work.
+      // The pause leaves half of the time to other work.
       const pause = async (): Promise<void> => {
         await clock.sleep(clock.monotonicMs() - sinceMs);
         await this.#keepUp();

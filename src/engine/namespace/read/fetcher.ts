@@ -34,6 +34,7 @@ function withoutRow(blob: BlobId): Error {
     : new BlobGone(`blob ${blob}`);
 }
 
+/** The buffers that hold a fetched range, until the caller releases them. */
 export interface Fetched {
   readonly pieces: readonly Uint8Array[];
   release(): void;

@@ -20,11 +20,13 @@ interface BlobPiece {
   readonly extent: Extent | undefined;
 }
 
+/** A piece of a read: bytes in memory, or a range of a blob to fetch. */
 export type Piece = Uint8Array | BlobPiece;
 
 /** What is remembered of a reader's earlier reads. */
 export type ReadHistory = Pick<OpenFile, 'expectedOffset' | 'nearReads' | 'sequentialBytes'>;
 
+/** How a reader moves through a file. */
 export interface Pattern {
   readonly access: Access;
   /** True if the read continues the previous one. */
@@ -43,8 +45,8 @@ const SEQUENTIAL_START_BYTES = 64 * KiB;
  */
 const ONWARDS_READS = 4;
 /**
- * This many reads elsewhere do not end a sequence. A congested kernel skips read-ahead pages and requests them
- * megabytes later.
+ * How many reads elsewhere a sequential read tolerates without ending. A congested kernel skips read-ahead pages and
+ * requests them megabytes later.
  */
 const STRAY_READS = 4;
 

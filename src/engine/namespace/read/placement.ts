@@ -7,12 +7,14 @@ import type { Ino } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { EXTENT_RANGE_ROWS } from '../limits.js';
 
+/** A blob that holds a part of a file. */
 export interface BlobUse {
   readonly location: Location;
   /** The bytes of the file that the blob holds, within this page. */
   readonly bytes: number;
 }
 
+/** Where one page of a file's extents is stored. */
 export interface Placement {
   /** The file's size, including uncommitted changes. */
   readonly size: number;

@@ -48,10 +48,11 @@ export interface DoubtfulBlob {
   readonly offlineDisks: readonly DiskNumber[];
 }
 
+/** Describes data that cannot be read now, by the disks that it waits for. */
 export interface Unreadable {
   /** The disks whose return may make the data readable. If there are none, it is lost. */
   readonly waitsFor: readonly DiskNumber[];
-  /** Those of them on which the index has its shards. */
+  /** The disks among those above on which the index has shards of the data. */
   readonly offlineDisks: readonly DiskNumber[];
 }
 

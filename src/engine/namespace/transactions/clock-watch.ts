@@ -54,7 +54,7 @@ export class ClockWatch {
     }
   }
 
-  /** It writes at most once a day, so that idle disks can sleep. */
+  /** Stores in the index the day that the pool believes. It writes at most once a day, so that idle disks can sleep. */
   async save(): Promise<void> {
     const value = encodeSetting(JSON.stringify({ day: dayOf(this.#read().believedMs), misdated: this.#misdated }));
     if ((await this.index.get(clockKey()))?.equals(value) !== true) {

@@ -23,7 +23,7 @@ const HOOKS: readonly ((change: MetadataTransaction, installed: InstalledHooks) 
   // A locked file is refused with EPERM before a quota can fail with EDQUOT. No later hook changes an inode, a name or
   // content (I12).
   (change, installed) => change.writtenKeys && installed.guardLocks(change),
-  // These four do not depend on each other.
+  // The next four hooks do not depend on each other.
   (change) => change.classWatch?.finish(),
   (change) => (change.usesQuotas ? change.chargeQuotas() : undefined),
   (change) => (change.usesOwnerQuotas ? change.ownerQuotas.finish(change) : undefined),

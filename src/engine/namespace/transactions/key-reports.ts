@@ -10,9 +10,10 @@ export interface KeyVersion {
   readonly version: VersionId;
 }
 
+/** An event of one key, as a transaction reports it to the outbox. */
 export interface KeyEvent extends KeyVersion {
   readonly name: EventName;
-  /** It is undefined for a removal. */
+  /** The inode of the object. Undefined for a removal. */
   readonly row?: InodeRow | undefined;
   readonly cause?: Cause | undefined;
   /**
@@ -25,7 +26,10 @@ export class KeyReports {
   readonly events: KeyEvent[] = [];
   /** The versions and delete markers that are removed permanently. */
   readonly removed: KeyVersion[] = [];
-  /** If it stays false, the outbox derives the events from the changed names and inodes. */
+  /**
+   * Whether the transaction has reported all its events. If it stays false, the outbox derives the events from the
+   * changed names and inodes.
+   */
   isComplete = false;
 
   /** Reports the one change that a transaction makes. Without an argument, it reports that no key changes. */

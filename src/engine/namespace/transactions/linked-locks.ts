@@ -120,7 +120,10 @@ export class LinkedLocks {
     }
   }
 
-  /** It bypasses the cache of inodes, which a large tree would flush. */
+  /**
+   * Returns the end of a file's lock if its locked entry does not cover all its names. It bypasses the cache of inodes,
+   * which a large tree would flush.
+   */
   async #untilMs(ino: number): Promise<number> {
     const value = await this.index.get(inodeKey(ino));
     return unrecordedUntilMs(value && decodeInode(ino, value));

@@ -69,7 +69,10 @@ class Judgement {
     private readonly nowMs: TrustedMs,
   ) {}
 
-  /** It waits for nothing unless the transaction touches a lock or removes the name of a directory. */
+  /**
+   * Checks the transaction against the locks. It waits for nothing unless the transaction touches a lock or removes the
+   * name of a directory.
+   */
   run(): Awaitable<void> {
     const { change, committed } = this;
     const inodes = each(change.inodes, ([ino, after]) =>
@@ -219,7 +222,8 @@ class Judgement {
     }
     await new LockedEntries(change, (ino) => committed.inode(ino)).update(this.#outdated);
     if (isExempt(change, 'replica')) return;
-    // This comes last, because a transaction may take the last locked file out of a directory and then remove that.
+    // The check of moved directories comes last, because a transaction may take the last locked file out of a directory
+    // and then remove that.
     for (const ino of this.#moved) {
       await checkNothingLockedBelow(change, ino, this.nowMs);
       if (((await change.inode(ino))?.size ?? 0) > 0 && (await this.linked.below(ino)) > 0) {

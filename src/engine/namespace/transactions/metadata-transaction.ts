@@ -135,7 +135,7 @@ export class MetadataTransaction implements Transaction {
   writtenKeys: WrittenKey[] | undefined;
   readonly clockWatch: ClockWatch;
   readonly mirrors: MirrorSet;
-  /** The same for `mirror-guard.ts`, which runs only if the pool has a mirror or a split bucket. */
+  /** The written keys for `mirror-guard.ts`, which runs only if the pool has a mirror or a split bucket. */
   readonly mirrorKeys: WrittenKey[] | undefined;
   /**
    * The files that have lost their last link, and that `keepVersions` keeps or removes. It is undefined if that hook
@@ -148,7 +148,7 @@ export class MetadataTransaction implements Transaction {
   readonly effects: (() => void)[] = [];
   readonly #tx: Transaction;
   readonly #metadataStore: CommittedState;
-  /** These are created on first use, because most transactions need few of them. */
+  /** The helpers below are created on first use, because most transactions need few of them. */
   #quotas: QuotaChange | undefined;
   #ownerQuotas: OwnerQuotaChange | undefined;
   #references: Map<BlobId, number> | undefined;
@@ -420,7 +420,7 @@ export class MetadataTransaction implements Transaction {
     this.effects.push(effect);
   }
 
-  /** This method and those below it are for `hooks.ts`. */
+  /** Saves the old rows that snapshots need. This method and those below it are for `hooks.ts`. */
   saveOldRows(): Awaitable<void> {
     return this.#saver?.save(this.#metadataStore.index, this.#tx, this.#mayGrowIndex());
   }

@@ -20,6 +20,7 @@ import { loadTable } from '../../../metadata/index/schema/table-rows.js';
 import { QuotaError } from '../api/quota-error.js';
 import { exceededLimit, isPart, limitOfGrowth, NOTHING, type Usage } from './quotas.js';
 
+/** The fields of an inode that decide in which owners' quotas it counts. */
 export type Owned = Pick<InodeRow, 'uid' | 'gid' | 'writer' | 'links'>;
 
 const NO_OWNERS: readonly OwnerId[] = [];

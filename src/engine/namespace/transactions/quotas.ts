@@ -327,7 +327,7 @@ export function exceededLimit(
 }
 
 /**
- * The same for a transaction.
+ * Returns the quota limit that a transaction's growth exceeds, in words, or undefined.
  * @param joinedBytes those of the parts that it joins, which are judged as if they had never counted
  */
 export function limitOfGrowth(limits: Limits, before: Usage, now: Usage, joinedBytes = 0): string | undefined {

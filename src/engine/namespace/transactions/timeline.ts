@@ -35,6 +35,7 @@ export interface RowVersion {
   readonly savedFor: number;
 }
 
+/** The values that one row has in the snapshots and in the live tree. */
 export interface RowHistory {
   readonly key: Buffer;
   /** Oldest first. The last is the live row. */

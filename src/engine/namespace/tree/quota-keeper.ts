@@ -58,6 +58,7 @@ export interface QuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStor
  */
 const OLDER_VERSIONS = Number.MAX_SAFE_INTEGER;
 
+/** Returns a limit after a change: undefined keeps the old one, and null removes it. */
 export const limitOf = (asked: number | null | undefined, before: number | undefined): number | undefined =>
   asked === undefined ? before : (asked ?? undefined);
 

@@ -42,7 +42,7 @@ export function rangeOf({ extent: { blobOffset, bytes } }: BackReference): Weigh
 export interface MeasureOptions {
   /** False if the pool has never had an older version. */
   readonly hasVersions: boolean;
-  /** Without it, a blob counts as evenly compressed. */
+  /** The blob's location. Without it, a blob counts as evenly compressed. */
   readonly location?: Location | undefined;
   readonly clock: Pick<Clock, 'yield'>;
 }

@@ -400,7 +400,7 @@ export class WriteBack {
     const lost =
       active.committing === writeBuffer && active.current !== undefined ? [writeBuffer, active.current] : [writeBuffer];
     this.staleSizes.add(active, lost);
-    // This is recorded before the written ranges are forgotten, because the process may die at any moment.
+    // The loss is recorded before the written ranges are forgotten, because the process may die at any moment.
     this.#options.unsaved.unreported(active);
     for (const dead of lost) this.#kill(dead);
     if (active.committing === writeBuffer) active.committing = undefined;

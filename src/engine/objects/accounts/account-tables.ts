@@ -64,7 +64,10 @@ class StagedTable<T> {
     }
   }
 
-  /** It is several times faster than filtering `values`, which matters when an import adds thousands of keys. */
+  /**
+   * Returns the rows that pass a test, with the staged changes applied. It is several times faster than filtering
+   * `values`, which matters when an import adds thousands of keys.
+   */
   filter(test: (row: T) => boolean): T[] {
     const found: T[] = [];
     this.committed.forEach((row, name) => test(row) && !this.#changes.has(name) && found.push(row));
@@ -106,6 +109,7 @@ function encodeSealedKey(key: AccessKey, seal: Sealer): Buffer {
   });
 }
 
+/** Wraps the committed tables so that a transaction can stage changes on top of them. */
 export function stage(tables: Tables): StagedTables {
   return {
     users: new StagedTable(tables.users, rows.userKey, rows.encodeUser),

@@ -3,7 +3,7 @@ import { BUILT_IN_POLICY_NAMES } from '../../namespace/api/accounts.js';
 
 const squeezed = (name: string): string => name.toLowerCase().replace(/[-_]/g, '');
 
-/** It includes the names that MinIO and AWS use. */
+/** Maps the spellings of built-in policies to their names. It includes the names that MinIO and AWS use. */
 const SPELLINGS: ReadonlyMap<string, string> = new Map([
   ...BUILT_IN_POLICY_NAMES.map((name) => [squeezed(name), name] as const),
   ['consoleadmin', 'admin'],

@@ -35,16 +35,17 @@ export interface VersionState {
   readonly etag?: string;
 }
 
+/** A version or delete marker from another server that is to be appended to a key's history. */
 export interface Arrival {
   readonly key: string;
   readonly modified: Time;
-  /** Its id at the source. */
+  /** The version's id at the source. */
   readonly id: string;
-  /** It becomes the null version, and replaces the one that the key has. */
+  /** True if the version becomes the null version, and replaces the one that the key has. */
   readonly isNull: boolean;
   /** The newest version of the key, as the caller has seen it. */
   readonly latest: VersionState | undefined;
-  /** The same for its null version. */
+  /** The key's null version, as the caller has seen it. */
   readonly nullVersion: VersionState | undefined;
 }
 

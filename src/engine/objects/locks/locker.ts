@@ -48,7 +48,7 @@ export interface LockStep {
   readonly refusal: string | undefined;
   /** The number of entries in the directories that this step has reached. */
   readonly found: number;
-  /** It is empty after the last step. */
+  /** Where the next step continues. Empty after the last step. */
   readonly cursor: LockCursor;
 }
 
@@ -66,7 +66,10 @@ type Run = <T>(body: (change: MetadataTransaction, now: Time) => Promise<T>) => 
 export class Locker {
   readonly #options: LockerOptions;
   readonly #names: NameSearch;
-  /** Its transactions are durable and known to the kernel. A request from the kernel cannot wait for that. */
+  /**
+   * Runs a transaction, and waits until it is durable and known to the kernel. A request from the kernel cannot wait
+   * for that.
+   */
   readonly #notifying: Run = (body) => this.#options.changes.first('locks', body);
 
   constructor(options: LockerOptions) {

@@ -23,8 +23,9 @@ import { EVENT_METADATA_BYTES_MAX } from './limits.js';
 import type { QueueChange } from './queues.js';
 import { admits } from './rules.js';
 
+/** A subscriber to the events of one bucket, or of all. */
 export interface Listener {
-  /** It is undefined for all buckets. */
+  /** The directory of the bucket to listen to. Undefined for all buckets. */
   readonly directory: Ino | undefined;
   readonly hear: (event: EventRow) => void;
 }

@@ -93,7 +93,7 @@ export class PoolOutbox implements Outbox {
     metadataStore.hooks.raiseEvents = (change, reports) => this.#finish(change, reports);
   }
 
-  /** It must precede any change of the namespace. */
+  /** Loads the outbox's state from the index. It must precede any change of the namespace. */
   async load(): Promise<void> {
     if (!this.#options.metadataStore.features.has('outbox')) return;
     await this.#queues.load();

@@ -19,6 +19,7 @@ import {
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
+/** A target with the ends of its queue. */
 export interface Queue {
   readonly target: TargetRow;
   /** The number of the oldest row, and that of the next one. They are equal if the queue is empty. */
@@ -28,7 +29,7 @@ export interface Queue {
 
 export class Queues {
   readonly committed = new Map<string, Queue>();
-  /** It is called at each commit that changes a queue or its target. */
+  /** Called at each commit that changes a queue or its target. */
   onChange: (name: string) => void = () => undefined;
 
   constructor(private readonly metadataStore: MetadataStore) {}

@@ -15,6 +15,7 @@ import {
 } from '../../namespace/api/outbox.js';
 import { RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
 
+/** Returns true if a bucket may use a target. */
 export function admits({ buckets }: TargetRow, bucket: Bucket): boolean {
   return buckets.length === 0 || buckets.includes(bucket.name);
 }

@@ -38,9 +38,10 @@ export interface TargetQueuesOptions {
   readonly onDefined: () => Promise<void>;
 }
 
+/** An event in a target's queue, with its number there. */
 export interface Queued {
   readonly number: number;
-  /** It is undefined if the row is damaged. */
+  /** The queued event. Undefined if its row is damaged. */
   readonly event: EventRow | undefined;
 }
 

@@ -13,11 +13,11 @@ export interface BackupScope {
   readonly name: string;
   readonly path: readonly string[];
   readonly isScheduled: boolean;
-  /** It writes to a mirror in another pool, and not to a repository. */
+  /** True if the backup writes to a mirror in another pool, and not to a repository. */
   readonly hasReplica: boolean;
 }
 
-/** Both are true if the backup's directory is the bucket's. */
+/** A backup that holds a bucket or lies in it. Both flags are true if the backup's directory is the bucket's. */
 export interface BucketBackup extends BackupScope {
   readonly holdsBucket: boolean;
   readonly isInBucket: boolean;

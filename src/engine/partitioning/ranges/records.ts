@@ -48,7 +48,7 @@ type Moved =
       readonly quota: Limits | undefined;
     }
   | { readonly kind: 'file'; readonly size: number; readonly storageClass: string }
-  /** It belongs to the last `directory` or `file`. */
+  /** An extended attribute of the last `directory` or `file`. */
   | { readonly kind: 'xattr'; readonly name: string; readonly value: Buffer }
   | { readonly kind: 'extent'; readonly extent: Extent }
   /** A file that has or had several names comes with the sender's inode number. */
@@ -56,7 +56,7 @@ type Moved =
   /** A delete marker has no inode. */
   | { readonly kind: 'version'; readonly row: VersionRow; readonly inode: MovedInode | undefined }
   | { readonly kind: 'upload'; readonly row: UploadRow; readonly storageClass: string | undefined }
-  /** It belongs to the last `upload`. */
+  /** A part of the last `upload`. */
   | { readonly kind: 'part'; readonly row: PartRow; readonly inode: MovedInode }
   | { readonly kind: 'replication'; readonly key: string; readonly version: number; readonly row: ReplicationRow };
 

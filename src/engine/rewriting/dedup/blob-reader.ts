@@ -13,8 +13,8 @@ import type { Scope } from './scope.js';
 export interface ReadBlob {
   readonly location: Location;
   /**
-   * It is absent if the blob is unreadable, or has no eligible extent. Its data is valid until the caller takes the
-   * next blob.
+   * The blob's data and hashes. Absent if the blob is unreadable, or has no eligible extent. Its data is valid until
+   * the caller takes the next blob.
    */
   readonly hashed?: Hashed;
   readonly isUnreadable?: true;

@@ -18,6 +18,7 @@ import type { ChunkPart, HashTable } from './hash-table.js';
 import type { Originals } from './originals.js';
 import { usersLeft, type DedupDependencies, type DedupRun } from './dependencies.js';
 
+/** The plan for replacing one blob that holds duplicates. */
 export interface Replacement {
   readonly location: Location;
   readonly users: readonly BlobUser[];
