@@ -17,7 +17,7 @@ import type { OperatorPassword } from './api/server.js';
 export interface OpenSession extends Session {
   /** A person has only a name. */
   readonly operator: Partial<LocalUser> | undefined;
-  /** That of the operator's password, if the session began with it. */
+  /** The revision of the operator's password, if the session began with it. */
   readonly revision?: number | undefined;
   readonly cookie: string;
   readonly token: string;

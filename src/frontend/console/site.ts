@@ -33,7 +33,7 @@ type Asked = Pick<Call, 'session' | 'actor' | 'query'>;
 
 const SESSION_PATH = '/api/session';
 const S3_PATH = '/api/s3';
-/** It tells another partition for which session and actor it runs a request. */
+/** The header that tells another partition for which session and actor it runs a request. */
 const DELEGATED_HEADER = 'x-console-delegated';
 const signInSchema = v.union([
   v.strictObject({ link: v.string() }),

@@ -19,7 +19,7 @@ export interface CoverOptions {
   readonly mountpoint: string;
   /** The binding can mount on top of a dead mount. */
   readonly coversDeadMount: boolean;
-  /** Without it, files in the bare directory stay there. */
+  /** Handles the files in the bare mount point. Without it, files in the bare directory stay there. */
   readonly onStrayFiles?: StrayFilesHandler | undefined;
 }
 

@@ -106,7 +106,10 @@ const LINGER_MICROSECONDS = 1000;
  * elsewhere.
  */
 const END_LIMIT_MS = 5000;
-/** This can be short, because the kernel refuses to mount a connection that has ended. */
+/**
+ * How long an unmount waits for the connection to end before it restores the mount. The time can be short, because the
+ * kernel refuses to mount a connection that has ended.
+ */
 const RESTORE_AFTER_MS = 500;
 /**
  * Bounds the wait for requests in flight before a takeover, because programs on the mount are blocked during that time.
@@ -155,7 +158,10 @@ export class FuseMount implements Mount {
       this.#evictions.add(ino);
     }
   });
-  /** They have their own queue, because the search for a file's hard links may take long. */
+  /**
+   * The evictions of inodes by name. They have their own queue, because the search for a file's hard links may take
+   * long.
+   */
   readonly #evictions = new Invalidations((ino) => this.#evictByName(ino).catch(ignoreFailure));
   readonly #namespace: MountOptions['namespace'];
   readonly #outdated: OutdatedCaches | undefined;

@@ -5,7 +5,7 @@ export interface ArchiveEntry {
   readonly path: Path;
   /** The file type bits of the mode. */
   readonly type: number;
-  /** It is undefined if the entry is damaged. */
+  /** The entry's details. Undefined if the entry is damaged. */
   readonly details: Omit<EntryDetails, 'protection'> | undefined;
 }
 

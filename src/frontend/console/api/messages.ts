@@ -12,7 +12,7 @@ export const TOKEN_HEADER = 'x-console-token';
 export const CONNECTION_HEADER = 'x-console-connection';
 /** The parameter that authorises the URL of a download or preview. S3 ignores parameters that begin with `x-`. */
 export const TICKET_PARAMETER = 'x-ticket';
-/** With this parameter, content is shown in the browser if its type is harmless. Otherwise it is downloaded. */
+/** The parameter with which content is shown in the browser if its type is harmless. Otherwise it is downloaded. */
 export const INLINE_PARAMETER = 'x-inline';
 /**
  * The path and query of a request to the S3 gateway. They are in a parameter, because a browser would remove `..` from
@@ -49,7 +49,7 @@ export interface SessionReport {
   /** The name of the S3 user or the person, or null for an operator who has used a link. */
   readonly user: string | null;
   readonly ticket: string;
-  /** It is present if the pool is a cluster. */
+  /** Present if the pool is a cluster. */
   readonly cluster?: true;
 }
 

@@ -19,7 +19,7 @@ export interface AuditedAction {
 export type Signer = Pick<Session, 'web'> & { readonly keyId: string };
 
 export interface OperatorPassword {
-  /** It changes with the password. */
+  /** A number that changes with the password. */
   readonly revision: number;
   /** @throws OperatingError EAGAIN */
   accepts(name: string, password: string): Promise<boolean>;

@@ -31,7 +31,7 @@ const RECORD_BYTES_MAX = 84;
 
 interface Member {
   readonly path: Path;
-  /** Its path in the archive. */
+  /** The member's path in the archive. */
   readonly name: string;
   readonly type: number;
   readonly details: NonNullable<ArchiveEntry['details']>;

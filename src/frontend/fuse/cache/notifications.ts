@@ -26,7 +26,10 @@ export class Notifications {
   readonly #send: (message: Buffer) => Promise<number>;
   #underWay = 0;
   #errors = 0;
-  /** Its waiters are bounded by the requests and invalidations in progress. */
+  /**
+   * Limits the notifications that are sent at once. Its waiters are bounded by the requests and invalidations in
+   * progress.
+   */
   readonly #threads = new Semaphore(IN_FLIGHT_MAX);
   readonly #begun = new Condition();
   readonly #idle = new Condition();

@@ -70,7 +70,7 @@ export interface OutdatedCachesOptions {
 interface Name {
   readonly parent: Ino;
   readonly name: string;
-  /** It is enough to mark the name as expired, which does not disturb a process that already uses it. */
+  /** True if it is enough to mark the name as expired, which does not disturb a process that already uses it. */
   readonly expires: boolean;
 }
 

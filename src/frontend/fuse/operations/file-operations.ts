@@ -191,7 +191,7 @@ function readOperation({ namespace, outbox, meters, staleFiles }: Context): Oper
   function readNow(request: Request, { handle, offset, bytes }: ReadIn, write: WriteCall | undefined): Awaitable<void> {
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
-        // This is checked last, because a write may fail while the read waits for a disk.
+        // Staleness is checked last, because a write may fail while the read waits for a disk.
         if (write === undefined) staleFiles.check(request.ino, offset, offset + bytes);
         else staleFiles.checkFill(request.ino, handle, offset, offset + bytes, write);
         const total = lengthOf(content.pieces);

@@ -29,7 +29,7 @@ export interface BucketRules {
   /** A stored policy is `unreadable` if this version cannot parse it. */
   readonly policy: Policy | 'unreadable' | undefined;
   readonly hasPublicPolicy: boolean;
-  /** It is the private ACL while ACLs are disabled. */
+  /** The bucket's ACL. It is the private ACL while ACLs are disabled. */
   readonly acl: Acl;
   /**
    * False if ACLs are disabled, or if no object of the bucket has ever had one. A refusal then need not read the

@@ -40,7 +40,7 @@ export class IdentityPolicies {
     maxSize: SESSION_POLICY_CHARS_KEPT,
     sizeCalculation: (_, text) => text.length + 100,
   });
-  /** It holds only the users and roles of `#revision`. */
+  /** Caches the policies of each user and role. It holds only the users and roles of `#revision`. */
   readonly #attached = new Map<User | Role, readonly NamedPolicy[] | Unreadable>();
   #revision: number | undefined;
 

@@ -179,7 +179,10 @@ export class AskedRequest implements Question {
   readonly user: string | undefined;
   /** False if neither owning the bucket nor the bucket's policy can allow the action. */
   readonly isOwnersToGrant: boolean;
-  /** These become true when a value that is not known yet is asked for. */
+  /**
+   * Whether the decision needs the object. This flag and the next, for the content, become true when a value that is
+   * not known yet is asked for.
+   */
   needsObject = false;
   needsContent = false;
   /** A policy can name a key a thousand times, and decoding a long header takes milliseconds. */

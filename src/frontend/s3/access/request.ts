@@ -66,8 +66,8 @@ export interface Decision {
   readonly name?: string;
   readonly statement?: Statement;
   /**
-   * These are true if the decision could change once that field of `Wanted` is known. `allowed` is then false, and the
-   * caller must read it and ask again.
+   * Whether the decision needs the object. This flag and the next, for the content, are true if the decision could
+   * change once that field of `Wanted` is known. `allowed` is then false, and the caller must read it and ask again.
    */
   readonly needsObject?: boolean;
   readonly needsContent?: boolean;

@@ -23,7 +23,7 @@ export function shownIdentity({ user: { name }, keyId, session, person }: ShownI
 export interface EndedRequest {
   readonly id: string;
   readonly address: string;
-  /** It is empty, like the bucket and the key, if the request could not be parsed. */
+  /** The HTTP method. Empty, like the bucket and the key, if the request could not be parsed. */
   readonly method: string;
   readonly bucket: string;
   readonly key: string;
@@ -48,6 +48,6 @@ export interface EndedRequest {
 }
 
 export interface RequestAudit {
-  /** It neither waits nor fails. */
+  /** Records a request in the audit log. It neither waits nor fails. */
   record(request: EndedRequest): void;
 }

@@ -29,7 +29,7 @@ export interface Identity {
   /** The permanent access key that has signed the request, or that has obtained its session. */
   readonly keyId: string;
   readonly session?: Session | undefined;
-  /** If it is given, the user has no row, and `keyId` is the user's name. */
+  /** The person whom a provider has identified, if any. The user then has no row, and `keyId` is the user's name. */
   readonly person?: Person | undefined;
   /** The policy of that key. It still applies if the key is deleted while the request runs. */
   readonly keyPolicy?: string | undefined;
@@ -49,7 +49,7 @@ export interface Client {
   readonly address: string;
   /** True if the client uses TLS. */
   readonly secure: boolean;
-  /** Such as "1.3". It is unknown behind a proxy. */
+  /** The TLS version, such as "1.3". Unknown behind a proxy. */
   readonly tlsVersion?: string | undefined;
 }
 
@@ -59,11 +59,11 @@ export interface Client {
 export interface RequestNotes {
   /** The value of `x-amz-request-id`. */
   id?: string;
-  /** It is set only after the signature was verified. */
+  /** Who has signed the request. It is set only after the signature was verified. */
   identity?: Identity | undefined;
   /** Names the token of a request that the admin API has refused, or the person whom a provider has identified. */
   tokenUser?: string | undefined;
-  /** Such as "GetObject". */
+  /** The name of the operation, such as "GetObject". */
   operation?: string;
   /** The role and the session name that a request to STS asked for, and the temporary access key that it got. */
   requested?: { readonly role?: string; readonly session?: string; readonly keyId?: string };

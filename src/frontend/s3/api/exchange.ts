@@ -50,7 +50,10 @@ export type Compat = 'minio';
 export interface S3Request {
   /** A request of the console or to a website never has this. */
   readonly compat?: Compat | undefined;
-  /** It is absent for S3. A request to STS has its parameters in `query`, also those of its body. */
+  /**
+   * The service that the request is for. Absent for S3. A request to STS has its parameters in `query`, also those of
+   * its body.
+   */
   readonly service?: 'sts' | 'website';
   /** The query of a request to a website, as it appears in a URL. */
   readonly search?: string;
@@ -75,13 +78,13 @@ export interface S3Request {
    * The scheme and host at which the client reached the server, and the bucket's path if that is not in the host name.
    */
   readonly bucketUrl: string;
-  /** Both are undefined for an anonymous request. */
+  /** Who has signed the request. This field and the next are undefined for an anonymous request. */
   readonly identity: Identity | undefined;
   readonly signature: Signature | undefined;
   readonly client: Client;
   readonly notes: RequestNotes;
   readonly body: Body;
-  /** It is set if the node that has received the request can transfer its content. */
+  /** An offer to transfer the request's content directly. Set if the node that has received the request can do that. */
   readonly direct?: DirectOffer | undefined;
   /** Returns true once the client's connection has closed. */
   readonly hasClientLeft?: () => boolean;

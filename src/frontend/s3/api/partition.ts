@@ -46,7 +46,10 @@ export interface OtherPartitions {
   source(name: string): Promise<{ readonly bucket: Bucket; readonly store: SourceStore } | undefined>;
 }
 
-/** With this, the server listens only on a Unix socket, and its clients are routers (../http/hop.ts). */
+/**
+ * The options of a partition's server. With them, the server listens only on a Unix socket, and its clients are routers
+ * (../http/hop.ts).
+ */
 export interface PartitionServing {
   readonly socket: string;
   /** The URL that the server reports as its own. */

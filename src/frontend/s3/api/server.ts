@@ -49,14 +49,14 @@ export interface S3ServerOptions {
   readonly log: Log;
   /** Receives every request when it has ended. */
   readonly audit?: RequestAudit | undefined;
-  /** If it is given, it answers all requests. */
+  /** A site that, if it is given, answers all requests. */
   readonly site?: Site | undefined;
-  /** If it is given, the server serves the websites of buckets, and not the S3 API. */
+  /** The host names of websites. If they are given, the server serves the websites of buckets, and not the S3 API. */
   readonly websites?: WebsiteHosts | undefined;
-  /** Both are given only in a cluster. */
+  /** How the server serves its partition. This field and the next are given only in a cluster. */
   readonly partition?: PartitionServing | undefined;
   readonly others?: OtherPartitions | undefined;
-  /** It is given to the server in a worker process. */
+  /** What the server shares with the other processes that accept from its socket. Only a worker process has it. */
   readonly shared?: SharedServing | undefined;
 }
 

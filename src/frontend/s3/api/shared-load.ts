@@ -52,7 +52,7 @@ export interface ProviderKeys {
   readonly fetchedMs: number;
 }
 
-/** With this, a server is one of several processes that accept from one socket. */
+/** The options of a server that is one of several processes that accept from one socket. */
 export interface SharedServing {
   /** The descriptor of the listening socket. The server closes it. */
   readonly listener: number;

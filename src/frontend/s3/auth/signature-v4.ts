@@ -77,7 +77,7 @@ export interface Verified extends Signed {
 /** The parts of a signature, wherever they were sent. */
 interface Claim {
   readonly credential: string;
-  /** Such as 20130524T000000Z. */
+  /** The time of the signature, such as 20130524T000000Z. */
   readonly time: string;
   readonly signature: string;
   readonly described: Signature;

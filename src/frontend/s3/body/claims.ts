@@ -55,7 +55,7 @@ export interface ChecksumClaim {
   readonly algorithm: ChecksumAlgorithm;
   /** The name of the header or the trailer's field. */
   readonly name: string;
-  /** It is undefined if the value follows in the trailer. */
+  /** The claimed checksum. Undefined if it follows in the trailer. */
   readonly value: string | undefined;
 }
 

@@ -64,7 +64,7 @@ export class VerifiedBody implements Body {
   }
 
   async receive(sink: Sink, algorithm?: ChecksumAlgorithm, etag?: string): Promise<Digests> {
-    // Such a request would replace an object with an empty one.
+    // A request with neither Content-Length nor Transfer-Encoding would replace an object with an empty one.
     if (this.source.unframed === true) throw new S3Error('MissingContentLength');
     return this.#receive(sink, true, algorithm, etag);
   }

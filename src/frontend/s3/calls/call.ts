@@ -20,7 +20,7 @@ export interface Context {
   /** Whether the pool is encrypted. */
   readonly encrypted: boolean;
   readonly authoriser: Authoriser;
-  /** It is set if the pool is one of several partitions of a cluster. */
+  /** Reaches the other partitions. It is set if the pool is one of several partitions of a cluster. */
   readonly others?: OtherPartitions | undefined;
   /** Records the requests that a snowball upload makes of its entries. The HTTP layer records all others. */
   readonly audit?: RequestAudit | undefined;

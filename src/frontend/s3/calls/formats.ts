@@ -21,7 +21,9 @@ function keepingLast(format: (date: Date) => string): (time: Pick<Time, 'seconds
   };
 }
 
-/** It has whole seconds too, so that a listing agrees with the Last-Modified header. */
+/**
+ * Formats a time for an XML document. It has whole seconds too, so that a listing agrees with the Last-Modified header.
+ */
 export const xmlTime = keepingLast((date) => date.toISOString());
 export const httpTime = keepingLast((date) => date.toUTCString());
 

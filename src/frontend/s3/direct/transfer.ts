@@ -37,7 +37,7 @@ interface Piece {
 
 export class Transfer {
   readonly #leader: Channel<LeaderCalls>;
-  /** It is set while the leader stores a blob. */
+  /** The sender of the blob's content. It is set while the leader stores a blob. */
   #sender: BlobSender | undefined;
   /** True once the rest of an upload has to pass through the leader. */
   #isRelayed = false;

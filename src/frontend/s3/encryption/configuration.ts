@@ -10,8 +10,8 @@ import { CustomerKey } from './customer-key.js';
 import { ALGORITHM, clientKeyOf, KMS_ALGORITHMS, kmsRefused, poolNotEncrypted } from './headers.js';
 
 /**
- * Its value lists, separated by commas, the default algorithm, the blocked type and "bucket-key", each only if it is
- * set.
+ * The name of the bucket's encryption setting. Its value lists, separated by commas, the default algorithm, the blocked
+ * type and "bucket-key", each only if it is set.
  */
 const SETTING = 'encryption';
 const BLOCKED_TYPES = ['NONE', 'SSE-C'] as const;

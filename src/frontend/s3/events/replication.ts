@@ -14,7 +14,10 @@ const SWITCHES = [
   'DeleteReplication',
   'SourceSelectionCriteria',
 ];
-/** These only ask for what is always done, or cannot apply. */
+/**
+ * The elements of a replication destination that are accepted and ignored. They only ask for what is always done, or
+ * cannot apply.
+ */
 const WITHOUT_EFFECT = ['Account', 'AccessControlTranslation', 'Metrics', 'ReplicationTime'];
 
 const statusXml = (isOn: boolean): string => element('Status', isOn ? 'Enabled' : 'Disabled');

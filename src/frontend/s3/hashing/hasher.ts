@@ -66,7 +66,7 @@ export function digestsOf(bytes: number, values: DigestValues, algorithm: Checks
 
 export class Hasher implements Hashing {
   readonly #rings: BufferPool;
-  /** They are made for the first large stream. */
+  /** The threads that compute MD5. They are made for the first large stream. */
   #threads: readonly Md5Thread[] | undefined;
 
   constructor(

@@ -48,7 +48,7 @@ interface Entry {
   /** Undefined outside the table. */
   standing: Standing | undefined;
   key: string | undefined;
-  /** Its part of `#unverifiedBytes`. */
+  /** The connection's part of `#unverifiedBytes`. */
   bytes: number;
 }
 
@@ -66,10 +66,12 @@ export class Connections implements Registry {
   #topRank = 0;
   /** The connections whose `young` is true, whatever their standing. */
   readonly #young = new Set<Entry>();
-  /** These count the connections of all workers: by their groups and in total, and by their keys. */
+  /** The counts of the connections of all workers: by their groups and in total, and by their keys. */
   readonly #counts: Counts;
   readonly #keys: Counts;
-  /** Those of `#counts` that would make room. A single process does not count them. */
+  /**
+   * The counts of the connections in `#counts` that could be closed to make room. A single process does not count them.
+   */
   readonly #spare: Counts | undefined;
   readonly #newcomersMin: number;
   readonly #refusals: Refusals;

@@ -45,7 +45,7 @@ export interface Arrival {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly awaitsContinue: boolean;
-  /** It is set if a cluster's router has sent the request. */
+  /** The router's envelope. It is set if a cluster's router has sent the request. */
   readonly envelope?: Envelope | undefined;
 }
 
@@ -103,7 +103,7 @@ export class Dispatcher {
     return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
   }
 
-  /** It rejects only with a programmer error. */
+  /** Handles one HTTP request and sends its response. It rejects only with a programmer error. */
   async dispatch({ connection, request, response, awaitsContinue, envelope }: Arrival): Promise<void> {
     const id = this.nextId();
     const ticket = new Ticket(this.admission, connection);

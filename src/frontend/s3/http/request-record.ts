@@ -27,7 +27,7 @@ export function unparsableRequest(
 
 export class RequestRecord {
   readonly notes: RequestNotes = {};
-  /** It stays undefined if the URL is invalid. */
+  /** The parsed URL. It stays undefined if the URL is invalid. */
   target: RequestUri | undefined;
   /** The code of the S3 error. */
   error: string | undefined;

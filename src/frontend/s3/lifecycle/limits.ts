@@ -1,7 +1,7 @@
 /** The limits of lifecycle rules. */
 import { KiB } from '../../../base/limits.js';
 
-/** These are the limits of Amazon S3. */
+/** The most lifecycle rules of a bucket. This limit and the next two are those of Amazon S3. */
 export const RULES_MAX = 1000;
 export const RULE_ID_CHARS_MAX = 255;
 export const KEPT_VERSIONS_MAX = 100;

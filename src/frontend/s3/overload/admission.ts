@@ -74,7 +74,10 @@ export class Admission {
   readonly scheduler: Scheduler;
   readonly #total: Allowance;
   readonly #signed: Allowances;
-  /** These are separate, so that anonymous requests cannot use up the allowance of a client at the same address. */
+  /**
+   * The allowances of anonymous requests. They are separate, so that anonymous requests cannot use up the allowance of
+   * a client at the same address.
+   */
   readonly #anonymous: Allowances;
   readonly #uploads: Slots;
   readonly #documents: Slots;

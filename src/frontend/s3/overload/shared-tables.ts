@@ -82,7 +82,7 @@ export class SharedTables {
     this.cells[MEMORY.commits] = this.commits + 1;
   }
 
-  /** It must precede the start of the workers. */
+  /** Sets the seed for the hashes of names. It must precede the start of the workers. */
   setSeed(seed: Uint8Array): void {
     new Uint8Array(this.cells.buffer, 8 * MEMORY.seed, 8 * (MEMORY.rates - MEMORY.seed)).set(seed);
   }
@@ -91,7 +91,7 @@ export class SharedTables {
     return this.workers.reduce((sum, worker) => sum + (this.cells[totalOf(worker, kind)] ?? 0), 0);
   }
 
-  /** They include those of the workers that have ended. */
+  /** Returns the counts of refusals of all workers, including the workers that have ended. */
   allRefusals(): Refusals {
     const refusals = noRefusals();
     for (const worker of this.workers) {

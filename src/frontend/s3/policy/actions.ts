@@ -114,7 +114,7 @@ export const FOREIGN_ACTIONS: readonly string[] = `
   .trim()
   .split(/\s+/)
   .map((name) => `s3:${name}`)
-  // These operations need no permission, but policies often list them.
+  // The next two operations need no permission, but policies often list them.
   .concat('sts:GetCallerIdentity', 'sts:AssumeRoleWithWebIdentity');
 
 /** The actions of S3 that only MinIO has. They have no effect either. */

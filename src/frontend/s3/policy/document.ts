@@ -23,7 +23,7 @@ export type PolicyUse =
 export interface Statement {
   readonly effect: 'Allow' | 'Deny';
   readonly sid: string | undefined;
-  /** Its position in the policy, from 1. */
+  /** The statement's position in the policy, from 1. */
   readonly number: number;
   /** Only a bucket policy has principals. */
   readonly principals: Principals | undefined;

@@ -82,7 +82,7 @@ export function parseConditionKey(text: string): KeyReference | undefined {
   return (takesTag ? tag !== '' : slash < 0) ? { key, tag } : undefined;
 }
 
-/** These actions replace or remove an object. As on AWS, the tags of that object cannot decide them. */
+/** The actions that replace or remove an object. As on AWS, the tags of that object cannot decide them. */
 export const REPLACING_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion'];
 
 const WITHOUT_EXISTING_TAGS = new Set<Action>([

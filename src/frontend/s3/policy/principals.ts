@@ -5,7 +5,7 @@ import { membersOf, stringsOf } from './json.js';
 import type { Question } from './question.js';
 
 export interface Principals {
-  /** It includes anonymous callers. */
+  /** True if the element names everyone, which includes anonymous callers. */
   everyone: boolean;
   /** The element names the pool's account or its root. */
   account: boolean;

@@ -10,7 +10,7 @@ export interface Question {
   readonly partOf?: Pick<Question, 'action' | 'resource'> | undefined;
   /** True if MinIO would know claims about the caller that this server does not keep. */
   readonly hidesClaims?: boolean | undefined;
-  /** It is undefined for an anonymous caller. */
+  /** The user or the role's session that makes the request. Undefined for an anonymous caller. */
   readonly principal: { readonly user: string } | { readonly role: string; readonly session: string } | undefined;
   /** Times are in ISO 8601 or epoch seconds, booleans are 'true' or 'false', and addresses are IPv4 or IPv6 text. */
   value(key: ConditionKey, tag: string): string | readonly string[] | undefined;

@@ -18,7 +18,7 @@ export interface Scope {
   /** The parser adds each key that the statement uses. */
   readonly usedKeys: Set<ConditionKey>;
   readonly refuse: Refuse;
-  /** It replaces the usual condition keys, as in a trust policy. */
+  /** Resolves the name of a condition key. It replaces the usual condition keys, as in a trust policy. */
   readonly keyOf?: (text: string) => KeyReference;
 }
 

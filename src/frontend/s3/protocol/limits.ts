@@ -28,8 +28,8 @@ export const ACCEPT_RETRY_MS = 100;
 /** A closing server that lingers checks this often whether connections are left. */
 export const LINGER_CHECK_MS = 10;
 /**
- * It also waits until a new connection has had this long for its first request, which a distant client's TLS handshake
- * precedes.
+ * A closing server that lingers also waits until a new connection has had this long for its first request, which a
+ * distant client's TLS handshake precedes.
  */
 export const FIRST_REQUEST_LINGER_MS = 2000;
 /**
@@ -49,7 +49,10 @@ export const NEWCOMERS_MIN = 64;
  * A connection without a verified signature may hold this much in unfinished headers, queued requests and form fields.
  */
 export const UNVERIFIED_BYTES_FREE = 4 * KiB;
-/** Those that hold more share this much. Beyond it, the one that has held its memory longest is closed. */
+/**
+ * The memory shared by the unverified connections that hold more than the free amount above. Beyond it, the one that
+ * has held its memory longest is closed.
+ */
 export const UNVERIFIED_BYTES_MAX = 24 * MiB;
 /** At most this many such connections have TLS state, which takes 65 to 100 KiB each. */
 export const UNVERIFIED_TLS_MAX = 1536;
@@ -58,7 +61,8 @@ export const HEADER_LINE_OVERHEAD_BYTES = 64;
 export const PIPELINED_REQUEST_BYTES = 2 * KiB;
 export const COLLECTED_BODY_OVERHEAD_BYTES = 32 * KiB;
 /**
- * Such a connection's bytes are parsed in slices of these sizes. A slice of headers holds at most about 60 requests.
+ * The sizes of the slices in which an unverified connection's headers and body are parsed. A slice of headers holds at
+ * most about 60 requests.
  */
 export const HEADER_SLICE_BYTES = 1 * KiB;
 export const BODY_SLICE_BYTES = 8 * KiB;
@@ -68,7 +72,10 @@ export const IGNORED_BYTES_MAX = 128 * KiB;
 export const PIPELINED_MAX = 16;
 /** The server stops reading a connection when more than this of a body waits for its operation. */
 export const BODY_QUEUE_BYTES = 128 * KiB;
-/** Replaces that after a verified request, so that a whole piece of a `ChunkQueue` fits. */
+/**
+ * How much of a body may wait for its operation after a verified request: enough that a whole piece of a `ChunkQueue`
+ * fits.
+ */
 export const VERIFIED_BODY_QUEUE_BYTES = 320 * KiB;
 /**
  * A body lets other work run after this many pieces, since one read from a socket can hold thousands of tiny chunks.
@@ -113,7 +120,10 @@ export const TUNNEL_SILENCE_MS = 30_000;
 export const DISCARD_MS = 30_000;
 /** The time that requests in progress get when the server closes. */
 export const CLOSE_GRACE_MS = 3000;
-/** The same for a partition's server. The routers hold new requests meanwhile, and do so for longer than this. */
+/**
+ * The time that requests in progress get when a partition's server closes. The routers hold new requests meanwhile, and
+ * do so for longer than this.
+ */
 export const DRAIN_GRACE_MS = 30_000;
 /**
  * The time that routers get to close their connections to a server that has finished. One that is cut off never does.
@@ -151,7 +161,7 @@ export const HASH_STEP_BYTES_MIN = 512;
 /** The tags of an object and of a bucket, as on AWS. */
 export const OBJECT_TAGS_MAX = 10;
 export const BUCKET_TAGS_MAX = 50;
-/** Both are in UTF-16 code units. */
+/** The longest key and, below, the longest value of a tag. Both are in UTF-16 code units. */
 export const TAG_KEY_CHARS_MAX = 128;
 export const TAG_VALUE_CHARS_MAX = 256;
 

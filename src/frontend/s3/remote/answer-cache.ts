@@ -13,7 +13,7 @@ import { ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, METADATA_ENTRY_OVERHEAD_BYTES
 import type { BucketName } from './protocol.js';
 
 export interface Answer {
-  /** It is undefined if the object does not exist. */
+  /** The description of the object. Undefined if the object does not exist. */
   readonly info?: ObjectInfo | undefined;
   /**
    * All stored bytes of the object. In an answer from the cache, they are valid only until the caller awaits anything.

@@ -51,7 +51,7 @@ export const PIECES_MAX = 64;
  * blob.
  */
 export const DIRECT_OBJECT_BLOBS_MIN = 4;
-/** Such a response keeps this many pieces until its end. */
+/** How many pieces a response that bypasses the read cache keeps until its end. */
 export const DIRECT_PIECES_AHEAD = 2;
 /**
  * All workers together have as many of them as `upload-memory` would hold, within these bounds. Further responses use

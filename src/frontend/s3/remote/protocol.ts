@@ -88,7 +88,7 @@ export interface StoreCalls {
   /** The owner reaches the content through `encodeBlob` and `writeBlob`. */
   appendFrom: (draft: Handle, bytes: number) => Promise<boolean>;
   share: (draft: Handle, reader: Handle, start: number, end: number) => Promise<void>;
-  /** This call and `putPart` close the draft. */
+  /** Publishes content under a key. This call and `putPart` close the draft. */
   put: (
     bucket: BucketName,
     key: string,
@@ -154,7 +154,7 @@ export interface StoreCalls {
   ) => Promise<ReplicationStatus | undefined>;
   listen: (bucket: BucketName | undefined, listener: Handle) => Promise<void>;
 
-  /** These two are called only in a cluster. */
+  /** Resolves with true if other partitions exist. This call and the next two are called only in a cluster. */
   othersExist: () => Promise<boolean>;
   otherBuckets: () => Promise<BucketSummary[]>;
   otherBucket: (name: string) => Promise<store.Bucket | undefined>;

@@ -20,7 +20,7 @@ const CLASS_NUMBERS = 256;
 type TableName = Exclude<keyof Tables, 'deletedUsers'> | 'buckets';
 
 export interface SettingsChange {
-  /** It is undefined if more rows follow. */
+  /** The generation of the settings after this change. Undefined if more rows follow. */
   readonly generation: number | undefined;
   /** A row is undefined if it was deleted. */
   readonly rows: readonly (readonly [table: TableName, name: string, row: object | undefined])[];

@@ -13,7 +13,7 @@ import type { Claims, Person } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { SUBJECT_CHARS_MAX } from './limits.js';
 
-/** These claims protect the token or the sign-in, and say nothing about the person. */
+/** The claims that protect the token or the sign-in, and say nothing about the person. */
 const PROTOCOL_CLAIMS: ReadonlySet<string> = new Set(['nonce', 'at_hash', 'c_hash', 's_hash']);
 
 /** Kubernetes nests these in a claim whose own name has a dot. */

@@ -27,7 +27,7 @@ export interface LaunchedWorker {
   readonly socket: Socket;
   /** Resolves with its signal or exit code, in words. */
   readonly exited: Promise<string>;
-  /** It does nothing once the process has exited. */
+  /** Kills the process. It does nothing once the process has exited. */
   kill(): void;
 }
 
