@@ -7,8 +7,8 @@ import { KiB, MiB } from '../../base/limits.js';
  */
 export const LOG_FILE_BYTES_MAX = 16 * MiB;
 /**
- * It does so earlier if the file has reached this share of its disk. Three such files take less than half of a small
- * disk's reserve.
+ * A voter starts a new log file before the size above if the present file has reached this share of its disk. Three
+ * such files take less than half of a small disk's reserve.
  */
 export const LOG_FILE_DISK_SHARE = 1 / 64;
 /** The approximate memory overhead of an entry that the leader holds in memory. */
@@ -75,8 +75,8 @@ export const REPLICA_INTERVAL_MS = 5_000;
 /** A busy log puts that off for at most this long. Each batch takes a rotating disk half a second, in eight flushes. */
 export const REPLICA_DELAY_MS_MAX = 30_000;
 /**
- * That ends once the log has grown by this much. Streams of large writes stay below it, while a larger batch of
- * deletions would take tens of MiB more to apply.
+ * A busy log stops putting off a replica's batch once the log has grown by this much. Streams of large writes stay
+ * below it, while a larger batch of deletions would take tens of MiB more to apply.
  */
 export const REPLICA_DELAY_BYTES_MAX = 1 * MiB;
 /** The retry interval for a voter that failed while its disk stayed online, for example because the disk is full. */

@@ -25,6 +25,7 @@ import { REPLICA_DIRECTORY } from '../../data/disk/identity/voters.js';
  */
 export const openQuorumLog: OpenQuorumLog = recoverLog;
 
+/** What is needed to create new voters for a pool. */
 export interface FreshVoters {
   readonly poolId: string;
   readonly voters: readonly { readonly number: number; readonly disk: Disk }[];

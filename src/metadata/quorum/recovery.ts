@@ -104,7 +104,8 @@ class Attempt {
       await writePromise(voter.disk, this.identity(voter.number), epoch);
       return true;
     });
-    // This follows the promise, so either we see an earlier leader's membership change or that leader sees our promise.
+    // The check follows the promise, so either we see an earlier leader's membership change or that leader sees our
+    // promise.
     if ((await this.options.membershipStands?.()) === false) {
       throw new OperatingError('ESTALE', "the pool's members changed while it was being opened", {
         hint: 'Mount it again.',

@@ -34,10 +34,13 @@ export interface GroupRow {
 
 export interface RoleRow {
   readonly name: string;
-  /** It is random, so that a new role does not accept the session tokens of a deleted one with the same name. */
+  /**
+   * The role's id. It is random, so that a new role does not accept the session tokens of a deleted one with the same
+   * name.
+   */
   readonly id: string;
   readonly policies: readonly string[];
-  /** These users, and the members of these groups, may assume the role. */
+  /** The users who may assume the role. So may the members of the groups below. */
   readonly trustedUsers: readonly string[];
   readonly trustedGroups: readonly string[];
   readonly sessionSecondsMax: number;

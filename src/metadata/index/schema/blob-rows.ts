@@ -88,7 +88,7 @@ export const borrowedIdRange = (lender: number, limit: number): Range =>
 export const lentKey = (blob: BlobId, borrower: number): Buffer =>
   keyOf(TABLES.lent).number(blob).number(borrower).end();
 export const lentRange = (blob: BlobId, limit: number): Range => keyOf(TABLES.lent).number(blob).range(limit);
-/** This row holds the highest serial number of a borrower's requests. No blob has the id 0. */
+/** The key of the row that holds the highest serial number of a borrower's requests. No blob has the id 0. */
 export const loanFenceKey = (borrower: number): Buffer => lentKey(0, borrower);
 
 /** Returns the two numbers in a key of any of the three tables of loans. @throws DecodeError */

@@ -30,7 +30,7 @@ export interface BucketRow {
    */
   readonly files: { readonly uid: number; readonly gid: number } | undefined;
   readonly settings: ReadonlyMap<string, string>;
-  /** It is undefined until versioning is first enabled or suspended. */
+  /** The state of versioning. Undefined until versioning is first enabled or suspended. */
   readonly versioning?: 'enabled' | 'suspended';
   readonly objectLock?: true;
   readonly defaultRetention?: DefaultRetention;

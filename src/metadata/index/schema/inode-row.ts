@@ -59,7 +59,7 @@ export const INODE_SOFT_RETENTION = 256;
  * ones.
  */
 export const INODE_ORDINARY_PATH = 512;
-/** These eight bits of the flags hold the number of the inode's storage class. */
+/** The position of the eight bits of the flags that hold the number of the inode's storage class. */
 export const INODE_CLASS_SHIFT = 12;
 export const INODE_CLASS_MASK = 0xff << INODE_CLASS_SHIFT;
 export const INODE_LOCK_FLAGS = INODE_COMPLIANCE | INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY;

@@ -11,6 +11,7 @@ export const NO_END = Number.MAX_SAFE_INTEGER;
 /** Stands for the directory of the root, of older versions, and of files whose name is unknown. */
 export const NO_DIRECTORY = 0;
 
+/** An entry of a directory that is locked, or holds something locked. */
 export interface LockedEntry {
   readonly directory: number;
   /** The latest end of a lock on the inode or below it, in milliseconds since 1970. */

@@ -23,7 +23,7 @@ export type Lack = Infer<typeof lacksSchema>[number];
 const targetSchema = v.looseObject({
   name: text,
   kind: v.picklist(TARGET_KINDS),
-  /** It holds no secret, so for a webhook or NATS it is only a part of the URL. */
+  /** The target's address. It holds no secret, so for a webhook or NATS it is only a part of the URL. */
   address: text,
   /** The sealed JSON of everything that is needed to connect. */
   access: text,
@@ -46,7 +46,10 @@ const targetSchema = v.looseObject({
   lastRefusal: v.optional(text),
   /** What some copies lack. */
   lacks: v.optional(lacksSchema),
-  /** It is set while the bucket is searched for versions that lack a copy. A new search has a new serial number. */
+  /**
+   * The progress of a search of the bucket for versions that lack a copy, while one runs. A new search has a new serial
+   * number.
+   */
   scan: v.optional(
     v.object({ serial: count, after: text, afterVersion: v.optional(count), ofRemovals: v.optional(flag) }),
   ),
@@ -59,24 +62,26 @@ export const decodeTarget = ({ value }: Row): TargetRow => decodeJson(value, 'ta
 
 /** One change of a key. */
 export interface EventRow {
-  /** Such as "ObjectCreated:Put". */
+  /** The name of the event, such as "ObjectCreated:Put". */
   readonly name: string;
   readonly bucket: string;
   readonly directory: number;
   readonly owner: string;
-  /** It is ordinary text, unlike the keys in other rows. */
+  /** The object's key. It is ordinary text, unlike the keys in other rows. */
   readonly key: string;
-  /** It is undefined in a bucket without versioning. */
+  /** The id of the version. Undefined in a bucket without versioning. */
   readonly version: number | undefined;
   /** The ETag is empty if the change removes something. */
   readonly size: number;
   readonly etag: string;
   readonly timeMs: number;
-  /** It increases with each event of a pool, also across a recovery. */
+  /** The sequence number. It increases with each event of a pool, also across a recovery. */
   readonly sequence: number;
   /** The id of the rule that has selected the event. */
   readonly rule: string;
-  /** These are empty unless an S3 request has made the change. */
+  /**
+   * The user who has made the change. This field and the next two are empty unless an S3 request has made the change.
+   */
   readonly user: string;
   readonly address: string;
   readonly requestId: string;
@@ -135,7 +140,7 @@ const copySchema = v.object({
   target: text,
   generation: text,
   state: v.picklist(['pending', 'completed', 'failed']),
-  /** It counts the changes of the version's tags and lock. */
+  /** Counts the changes of the version's tags and lock. */
   revision: count,
   /** The id of the copy, once there is one. It is empty at a target without versioning. */
   id: v.optional(text),
@@ -171,7 +176,10 @@ export const unannouncedKey = (ino: number): Buffer => keyOf(TABLES.unannounced)
 /** A path in a bucket. The names have one character for each byte. */
 const placeSchema = v.object({ bucket: count, names: texts });
 const walkSchema = v.object({
-  /** It comes from the counter of inode numbers, so files with a greater number are newer than the walk. */
+  /**
+   * The walk's serial number. It comes from the counter of inode numbers, so files with a greater number are newer than
+   * the walk.
+   */
   serial: count,
   directory: count,
   /** Where the directory was before it was moved, if that was in a bucket. */

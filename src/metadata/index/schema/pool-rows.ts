@@ -32,8 +32,8 @@ export function decodeSetting(value: Uint8Array): string {
 export const settingsRevisionKey = (): Buffer => settingKey('.settings-revision');
 
 /**
- * This row exists while `scrub-interval` has the value with which the pool began, and nobody has set it. It holds the
- * time of the pool's first opening, in seconds since 1970.
+ * The key of a row that exists while `scrub-interval` has the value with which the pool began, and nobody has set it.
+ * It holds the time of the pool's first opening, in seconds since 1970.
  */
 export const scrubPresetKey = (): Buffer => settingKey('.scrub-preset');
 
@@ -55,14 +55,15 @@ function settingText(value: Uint8Array): string | undefined {
 }
 
 /**
- * This marker exists while the pool is closed after a clean stop with all disks online and no stranded records;
- * `clean-stop.ts` defines its value. The next start removes it durably before it writes anything else. Markers begin
- * with a dot, which no setting does.
+ * The key of a marker that exists while the pool is closed after a clean stop with all disks online and no stranded
+ * records; `clean-stop.ts` defines its value. The next start removes it durably before it writes anything else. Markers
+ * begin with a dot, which no setting does.
  */
 export const cleanStopKey = (): Buffer => settingKey('.clean-stop');
 
 /**
- * This marker holds a `LastSearch` as JSON. Only a partition of a cluster has it, and without it searches all segments.
+ * The key of the marker that holds a `LastSearch` as JSON. Only a partition of a cluster has it, and without it
+ * searches all segments.
  */
 export const lastSearchKey = (): Buffer => settingKey('.last-search');
 
@@ -93,26 +94,32 @@ export const lastSearch = (index: Pick<IndexStore, 'get'>): Promise<LastSearch |
   jsonSetting(index, lastSearchKey(), lastSearchSchema);
 
 /**
- * This marker holds the results of a partition's passes over all blobs and stores, as JSON (pool/jobs/last-passes.ts).
+ * The key of the marker that holds the results of a partition's passes over all blobs and stores, as JSON
+ * (pool/jobs/last-passes.ts).
  */
 export const lastPassesKey = (): Buffer => settingKey('.last-passes');
 
-/** This marker names the group of disks that `ostraka index place` has chosen for the voters, as JSON. */
+/**
+ * The key of the marker that names the group of disks that `ostraka index place` has chosen for the voters, as JSON.
+ */
 export const indexGroupKey = (): Buffer => settingKey('.index-group');
 
-/** This marker holds how long each disk has been out of use, as JSON (pool/members/outage-times.ts). */
+/** The key of the marker that holds how long each disk has been out of use, as JSON (pool/members/outage-times.ts). */
 export const outageTimesKey = (): Buffer => settingKey('.outage-times');
 
-/** This marker holds the number of errors of each disk, as JSON (pool/members/disk-errors.ts). */
+/** The key of the marker that holds the number of errors of each disk, as JSON (pool/members/disk-errors.ts). */
 export const diskErrorsKey = (): Buffer => settingKey('.disk-errors');
 
-/** This marker holds the disks' device types for smartctl, as JSON (admin/monitoring/events/smart-types.ts). */
+/**
+ * The key of the marker that holds the disks' device types for smartctl, as JSON
+ * (admin/monitoring/events/smart-types.ts).
+ */
 export const smartTypesKey = (): Buffer => settingKey('.smart-types');
 
-/** This marker holds the last day that the pool has believed, as JSON (clock-watch.ts). */
+/** The key of the marker that holds the last day that the pool has believed, as JSON (clock-watch.ts). */
 export const clockKey = (): Buffer => settingKey('.clock');
 
-/** This marker exists once the index may have rows of an optional feature. */
+/** The key of a marker that exists once the index may have rows of an optional feature. */
 export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${feature}`);
 
 /** Returns the optional features that an index uses. */
@@ -124,28 +131,34 @@ export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<Option
   return used;
 }
 
-/** This row holds the tokens of the admin API. */
+/** The key of the row that holds the tokens of the admin API. */
 export const tokensKey = (): Buffer => settingKey('admin-tokens');
 
-/** This row holds the name of the console's operator, and the hash of the password. */
+/** The key of the row that holds the name of the console's operator, and the hash of the password. */
 export const operatorKey = (): Buffer => settingKey('console-operator');
 
-/** This row holds the points that the operator has dismissed in `ostraka doctor`. */
+/** The key of the row that holds the points that the operator has dismissed in `ostraka doctor`. */
 export const dismissedKey = (): Buffer => settingKey('doctor-dismissed');
 
 /**
- * This row lists the access keys that have been the root credentials of `ostraka server`. An older index may still have
- * them.
+ * The key of the row that lists the access keys that have been the root credentials of `ostraka server`. An older index
+ * may still have them.
  */
 export const rootKeysKey = (): Buffer => settingKey('server-root-keys');
 
-/** This row holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
+/** The key of the row that holds, sealed, what `ostraka server` would otherwise keep only on its machine. */
 export const serverSettingsKey = (): Buffer => settingKey('server-settings');
 
-/** These rows hold, sealed, the entries that the files of `ostraka apply` manage (pool/managed-entries.ts). */
+/**
+ * The key of one of the rows that hold, sealed, the entries that the files of `ostraka apply` manage
+ * (pool/managed-entries.ts).
+ */
 export const managedEntriesKey = (row: number): Buffer => settingKey(`.managed/${row}`);
 
-/** This row holds, sealed, digests of what `ostraka apply` and `server --config` of release 0.5 have applied. */
+/**
+ * The key of the row that holds, sealed, digests of what `ostraka apply` and `server --config` of release 0.5 have
+ * applied.
+ */
 export const appliedFactsKey = (): Buffer => settingKey('applied-facts');
 
 /** Each backup has a row among the operator's settings, so a recovery of the index keeps the present definitions. */
@@ -153,10 +166,10 @@ export const BACKUP_PREFIX = 'backup/';
 export const backupKey = (name: string): Buffer => settingKey(BACKUP_PREFIX + name);
 export const backupRange = (limit: number): Range => keyOf(TABLES.setting).restText(BACKUP_PREFIX).range(limit);
 
-/** This row holds the snapshots that were sent last as streams. */
+/** The key of the row that holds the snapshots that were sent last as streams. */
 export const sentBasesKey = (): Buffer => settingKey('.sent-bases');
 
-/** This row holds the fingerprints of the accounts that other pools have sent. */
+/** The key of the row that holds the fingerprints of the accounts that other pools have sent. */
 export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts');
 
 /**
@@ -165,19 +178,19 @@ export const importedAccountsKey = (): Buffer => settingKey('.imported-accounts'
  */
 export const secretKeyKey = (): Buffer => settingKey('secret-key');
 
-/** This marker exists while the voters' files may still hold secrets that have been sealed since. */
+/** The key of a marker that exists while the voters' files may still hold secrets that have been sealed since. */
 export const plainRemnantsKey = (): Buffer => settingKey('.plain-remnants');
 
-/** This marker exists while an export is being imported. A pool that has it is not served. */
+/** The key of a marker that exists while an export is being imported. A pool that has it is not served. */
 export const restoringKey = (): Buffer => settingKey('.restoring');
 
 /**
- * This marker holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept until the operator
- * discards them.
+ * The key of the marker that holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept
+ * until the operator discards them.
  */
 export const keepUnknownKey = (): Buffer => settingKey('.keep-unknown');
 
-/** This marker holds the epoch of the last recovery or import. */
+/** The key of the marker that holds the epoch of the last recovery or import. */
 export const restoredKey = (): Buffer => settingKey('.restored');
 
 /** Returns that epoch, or 0 if the marker is absent or damaged. */
@@ -188,8 +201,8 @@ export async function restoredEpoch(index: Pick<IndexStore, 'get'>): Promise<num
 }
 
 /**
- * This marker holds the epoch of a recovery until all other partitions have stated what they borrow. No older blob is
- * freed meanwhile.
+ * The key of the marker that holds the epoch of a recovery until all other partitions have stated what they borrow. No
+ * older blob is freed meanwhile.
  */
 export const unverifiedLoansKey = (): Buffer => settingKey('.unverified-loans');
 
@@ -202,8 +215,8 @@ export async function unverifiedLoansEpoch(index: Pick<IndexStore, 'get'>): Prom
 }
 
 /**
- * This marker exists from a recovery until the operator has decided, and all lenders know what this partition still
- * borrows.
+ * The key of a marker that exists from a recovery until the operator has decided, and all lenders know what this
+ * partition still borrows.
  */
 export const unstatedLoansKey = (): Buffer => settingKey('.unstated-loans');
 

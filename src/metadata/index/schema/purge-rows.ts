@@ -62,7 +62,7 @@ export function decodePurge({ key, value }: Row): PurgeRow {
   });
 }
 
-/** This marker lists, as JSON, the directories whose contents new snapshots leave out. */
+/** The key of the marker that lists, as JSON, the directories whose contents new snapshots leave out. */
 export const excludedDirectoriesKey = (): Buffer => settingKey('.excluded-directories');
 
 /** Returns their inode numbers. If the marker is damaged, snapshots keep everything. */

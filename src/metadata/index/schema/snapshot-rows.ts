@@ -56,7 +56,7 @@ export interface SnapshotRow {
   readonly deleted: boolean;
   /** True if the snapshot holds all saved tables. One from before the feature `full-snapshots` holds only the tree. */
   readonly full: boolean;
-  /** It needs the feature `cluster-snapshots`. */
+  /** Makes the snapshot a part of one of the whole cluster. It needs the feature `cluster-snapshots`. */
   readonly part?: ClusterPart;
   /** The directories that the snapshot shows as empty. They need the feature `partial-snapshots`. */
   readonly excluded?: readonly number[];

@@ -36,13 +36,13 @@ export type ProviderSettings = Infer<typeof settingsSchema>;
 export interface ProviderRow {
   readonly name: string;
   readonly settings: ProviderSettings;
-  /** Both are results of `StoredSecrets.seal`. */
+  /** The provider's secrets. Both are results of `StoredSecrets.seal`. */
   readonly sealed: { readonly clientSecret: string; readonly tokenSecret: string };
 }
 
 /**
- * It has the name of its role. A release that does not know this row can replace the role, so the row also names the
- * role's id.
+ * The trust policy of a role. The row has the name of its role. A release that does not know this row can replace the
+ * role, so the row also names the role's id.
  */
 export interface TrustPolicyRow {
   readonly name: string;

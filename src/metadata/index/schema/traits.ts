@@ -254,13 +254,17 @@ export type TablesWith<Trait extends keyof Traits, Value extends Traits[Trait]> 
   [Name in TableName]: (typeof TRAITS)[Name] extends Readonly<Record<Trait, Value>> ? Name : never;
 }[TableName];
 
-/** It is `Records`, and compiles only if `Kinds` names the kind of record that carries each of the tables. */
+/**
+ * A compile-time check. The type equals `Records`, and compiles only if `Kinds` names the kind of record that carries
+ * each of the tables.
+ */
 export type Carrying<
   Tables extends TableName,
   Kinds extends Record<Tables, Records['kind']>,
   Records extends { kind: string },
 > = keyof Kinds extends Tables ? Records : never;
 
+/** The type of a table's decoded rows. */
 export type Decoded<Name extends TableName> = ReturnType<(typeof TRAITS)[Name]['decode']>;
 
 export const decoderOf = <Name extends TableName>(name: Name): ((row: Row) => Decoded<Name>) =>

@@ -206,7 +206,7 @@ export function fragmentedWindowKey({ ino, generation, offset }: FragmentedWindo
   return keyOf(TABLES.fragmentedWindow).number(ino).number(generation).number(offset).end();
 }
 
-/** This marker holds a `UsageSurvey` as JSON. */
+/** The key of the marker that holds a `UsageSurvey` as JSON. */
 export const usageSurveyKey = (): Buffer => settingKey('.usage-survey');
 
 export const usageSurveySchema = v.object({

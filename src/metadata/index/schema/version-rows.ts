@@ -16,7 +16,10 @@ export interface VersionRow {
   readonly key: string;
   /** The id, which is 0 for the null version. */
   readonly version: number;
-  /** It is higher for a newer version of the key. It equals the id, except for the null version. */
+  /**
+   * The version's rank among those of its key. It is higher for a newer version of the key. It equals the id, except
+   * for the null version.
+   */
   readonly order: number;
   /** The inode that holds the content, or 0 for a delete marker. This row is its only link. */
   readonly ino: number;

@@ -22,7 +22,10 @@ if (isMainThread) {
   setEnvironmentData(KEY, { nativeBinding: existsSync(INSTALLED) ? INSTALLED : moduleOf('better-sqlite3') });
 }
 
-/** It is undefined in a thread that the daemon of an earlier release has started after an upgrade. */
+/**
+ * The native SQLite module that the main thread has chosen for all threads. Undefined in a thread that the daemon of an
+ * earlier release has started after an upgrade.
+ */
 export const binding = getEnvironmentData(KEY) as Binding | undefined;
 
 type Open = (path: string, options?: Database.Options) => Pick<Database.Database, 'pragma' | 'close'>;

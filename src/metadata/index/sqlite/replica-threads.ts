@@ -38,7 +38,7 @@ interface Task {
   readonly reject: (error: unknown) => void;
   /** The job has run for REPLICA_SLOW_CALL_MS. */
   slow: boolean;
-  /** It was left behind. */
+  /** The job has hung, and was left behind with its thread. */
   hung: boolean;
 }
 

@@ -133,7 +133,7 @@ function stage(packed: Uint8Array): number {
 function stageRun(run: RunFiles, alive: () => void): number {
   const { from, to } = run;
   if (staged === undefined || !samePoint(staged.from, from) || !samePoint(staged.to, to)) {
-    // Its memory is read into, also where that fails.
+    // The read overwrites the memory of the staged run, even if it fails.
     staged = undefined;
     staged = { from, to, rows: stage(entries.read(run, alive)) };
   }

@@ -76,7 +76,7 @@ const SHRINK_PAUSE_MS = 50;
 
 const HINT = 'Restart the daemon, which rebuilds the working replica from a voter.';
 
-/** These errors leave the file intact: the system disk is full or read-only, or no descriptor is free. */
+/** The errors that leave the file intact: the system disk is full or read-only, or no descriptor is free. */
 const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS', 'EMFILE']);
 
 function refused(directory: string, then: string, cause: OperatingError): OperatingError {
@@ -114,7 +114,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   readonly #worker: ReplicaClient;
   /** For reading; the thread has another one. */
   #file: SqliteFile | undefined;
-  /** It is in a transaction. */
+  /** True while the connection for reading is in a transaction. */
   #reading = false;
   #point: LogPoint | undefined;
   #active = new UnwrittenRows();
@@ -130,7 +130,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   /** Rows travel to the thread in it; kept for the next ones. */
   #memory = new SharedArrayBuffer(0);
   #cancelWrite: Cancel | undefined;
-  /** Those that are open keep the write-ahead file from starting over. */
+  /** The open views, which keep the write-ahead file from starting over. */
   readonly #views = new Set<SqliteView>();
   /** The pool has proved too busy for a view, so the long ones get a copy of the file. */
   #hasEndedView = false;

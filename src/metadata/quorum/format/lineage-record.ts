@@ -67,6 +67,7 @@ export function mergeLineages(records: readonly LineageRecord[], followed: Leade
   };
 }
 
+/** One stored copy of a disk's lineage record. */
 export interface LineageSlot {
   /** Increases with each write. The intact slot with the higher sequence is current. */
   readonly sequence: number;

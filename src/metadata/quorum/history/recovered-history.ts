@@ -23,7 +23,10 @@ export interface ReadVoter {
 }
 
 export interface RecoveredHistory {
-  /** Its sources are the voters' logs, as far as they agree with it. Its window holds the entries from the journal. */
+  /**
+   * The recovered history of the log. Its sources are the voters' logs, as far as they agree with it. Its window holds
+   * the entries from the journal.
+   */
   readonly history: History;
   /** The file data of all entries up to this position is known to be synced. */
   readonly covered: number;

@@ -40,10 +40,11 @@ export interface DiskHistory {
   readonly log: VoterImage | undefined;
 }
 
+/** The disks that belong, or may belong, to another history of the pool. */
 export interface Verdict {
   /** A majority of the voters does not share the history of these disks. */
   readonly foreign: readonly DiskHistory[];
-  /** These disks conflict with the rest, and no majority decides between the two. */
+  /** The disks that conflict with the rest, where no majority decides between the two. */
   readonly conflicting: readonly DiskHistory[];
 }
 
