@@ -70,8 +70,8 @@ export const RENEWAL_RETRY_MS = 1000;
 /** The next index backup is expected to be this much larger than the newest. */
 export const BACKUP_GROWTH = 1.25;
 /**
- * It is expected to take at least this much for each inode, and this share of the data, which allows 160 bytes for each
- * full blob.
+ * The next index backup is expected to take at least this much for each inode, and this share of the data, which allows
+ * 160 bytes for each full blob.
  */
 export const BACKUP_BYTES_PER_INODE = 100;
 export const BACKUP_SHARE_OF_DATA = 1 / 50_000;
@@ -87,13 +87,18 @@ export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
 export const SCHEDULE_COUNT_MAX = 4000;
 /** The schedule notes the sizes of this many snapshots. The hourly ones of REWRITE_GUARD_SECONDS are 336. */
 export const NOTED_SIZES_MAX = 400;
-/** It notes the skips of this many, at about 25 bytes each in one row. An older snapshot counts by its own time. */
+/**
+ * The number of snapshots for which the schedule notes the last skip, at about 25 bytes each in one row. An older
+ * snapshot counts by its own time.
+ */
 export const NOTED_SKIPS_MAX = 2000;
 
 /** History is near its budget above this share of the limit, or within this share of the pool above the floor. */
 export const BUDGET_NEAR_HISTORY_SHARE = 0.8;
 export const BUDGET_NEAR_FREE_SHARE = 0.05;
-/** It also counts as near for this long after a snapshot has given way, so that a sudden shortage gives an alert. */
+/**
+ * History also counts as near for this long after a snapshot has given way, so that a sudden shortage gives an alert.
+ */
 export const BUDGET_NEAR_AFTER_MS = DAY_MS;
 /**
  * A round deletes snapshots only while those that may go hold this share of the excess. Otherwise other data is the
@@ -122,9 +127,14 @@ export const EXCLUDED_SIZE_AGE_MS = 1000 * DAY_SECONDS;
 
 /** A measurement of all history follows samples back for about this many steps: 4,000 samples with 64 snapshots. */
 export const LIFETIME_STEPS = 2 ** 18;
-/** It yields to the event loop after this many steps, each of which takes a few reads of the index. */
+/**
+ * A measurement of all history yields to the event loop after this many steps, each of which takes a few reads of the
+ * index.
+ */
 export const LIFETIME_YIELD_STEPS = 32;
-/** Its result is used for this many times as long as it took, and at least for a second. */
+/**
+ * The result of a measurement of all history is used for this many times as long as it took, and at least for a second.
+ */
 export const LIFETIME_REST_FACTOR = 20;
 export const LIFETIME_REST_MS_MIN = 1000;
 

@@ -12,7 +12,10 @@ import { currentBootId } from '../metadata/index/sqlite/working-files.js';
 import type { DurableReplica } from '../metadata/quorum/api/state-machine.js';
 import type { PoolOptions } from './open-pool.js';
 
-/** Also frees the replica that a killed daemon has left. The caller holds the locks of the pool's disks. */
+/**
+ * Removes the working replica in shared memory, including one that a killed daemon has left. The caller holds the locks
+ * of the pool's disks.
+ */
 export async function removeMemoryReplica(folders: Folders, pool: PoolIdentity): Promise<void> {
   await sharedPath(folders, pool, 'working')
     .then((directory) => rm(directory, { recursive: true, force: true }))

@@ -41,7 +41,7 @@ export interface Pool {
   /** Undefined unless the pool is encrypted. */
   readonly keySlots: PoolKeySlots | undefined;
   readonly secrets: StoredSecrets;
-  /** It implements `secrets`, and is undefined if the pool is encrypted. */
+  /** The implementation of `secrets`. Undefined if the pool is encrypted. */
   readonly sealing: PoolSecrets | undefined;
   /** The entries that the files of `ostraka apply` manage. */
   readonly managed: ManagedEntries;

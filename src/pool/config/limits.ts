@@ -13,7 +13,10 @@ export const READ_CACHE_BYTES_MAX = 32 * MiB;
 /** The default of the setting `audit-size`. Its share for authenticated requests holds about half a million. */
 export const AUDIT_BYTES_DEFAULT = 256 * MiB;
 
-/** With this size, the smallest file of the audit log still holds the longest line (monitoring/audit/limits.ts). */
+/**
+ * The least size of the audit log. With it, the smallest file of the audit log still holds the longest line
+ * (monitoring/audit/limits.ts).
+ */
 export const AUDIT_BYTES_MIN = 8 * MiB;
 export const AUDIT_BYTES_MAX = 1024 * GiB;
 

@@ -11,7 +11,7 @@ import type { CachePlan } from './settings.js';
 
 /** All fixed limits, such as those on open files and S3 requests, are chosen for this heap. */
 const HEAP_BYTES_MIN = 176 * MiB;
-/** This is enough for the largest `upload-memory`. */
+/** The largest limit of the heap. It is enough for the largest `upload-memory`. */
 const HEAP_BYTES_MAX = 32 * GiB;
 /**
  * The young generation takes up to three times this. A small one promotes the objects of requests that are still in

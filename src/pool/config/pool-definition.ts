@@ -170,7 +170,7 @@ export async function writeDefinition(
   }
 }
 
-/** This process changes one definition at a time. */
+/** The lock that makes this process change one definition at a time. */
 const changing = new Mutex();
 
 /**

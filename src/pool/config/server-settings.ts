@@ -9,9 +9,9 @@ import { DEFAULT_REGION, s3SettingsSchema, type S3Settings, parseListen } from '
 import { serverChangeSchema, withChange } from './server-change.js';
 
 export const serverSettingsSchema = v.strictObject({
-  /** It replaces the user's state directory for this pool. */
+  /** The directory that replaces the user's state directory for this pool. */
   stateFolder: text,
-  /** This machine has taken over the settings from the index, and its own are now the newer ones. */
+  /** Set if this machine has taken over the settings from the index, and its own are now the newer ones. */
   restored: v.optional(v.literal(true)),
 });
 

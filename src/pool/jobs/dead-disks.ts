@@ -61,7 +61,7 @@ export interface DeathDuties {
 
 export interface Rebuild {
   readonly state: 'off' | 'waiting' | 'rebuilding' | 'blocked' | 'rebuilt';
-  /** While it waits: the time until the disk counts as dead. */
+  /** While the rebuild waits: the time until the disk counts as dead. */
   readonly leftMs?: number;
   /** Why the shards cannot be rebuilt, as the end of a sentence. */
   readonly reason?: string | undefined;

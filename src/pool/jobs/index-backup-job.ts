@@ -166,7 +166,10 @@ export class BackupJobs {
     return false;
   }
 
-  /** It reads every copy, because a new backup would have replaced a damaged one (I15). */
+  /**
+   * Returns true if the newest index backup equals the index and has enough copies. It reads every copy, because a new
+   * backup would have replaced a damaged one (I15).
+   */
   async #equalsNewest({ isStopped }: Comparison): Promise<boolean> {
     const copies = await this.#newestCopies();
     const [newest] = copies;
@@ -476,7 +479,7 @@ function lives(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (error) {
-    // It may be another user's.
+    // The process may be another user's.
     return asOperatingError(error).code !== 'ESRCH';
   }
 }

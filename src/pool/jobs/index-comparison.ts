@@ -16,7 +16,10 @@ export interface ComparisonOptions {
   readonly isStopped: () => boolean;
 }
 
-/** These rows and those of the jobs change in an idle pool too, and a recovery loses nothing with older ones. */
+/**
+ * The keys of routine rows. These rows and those of the jobs change in an idle pool too, and a recovery loses nothing
+ * with older ones.
+ */
 const ROUTINE_KEYS = [clockKey(), cleanStopKey(), lastPassesKey()];
 
 function isRoutine({ key }: Row): boolean {

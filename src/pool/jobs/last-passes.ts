@@ -79,7 +79,10 @@ export class LastPasses {
     readonly intactAt: number | undefined,
   ) {}
 
-  /** It must precede the first question about a store's capacity. */
+  /**
+   * Takes over the results of the previous leader's passes. It must precede the first question about a store's
+   * capacity.
+   */
   static async resume(options: LastPassesOptions): Promise<LastPasses> {
     const last = await jsonSetting(options.index, lastPassesKey(), passesSchema);
     if (last?.members !== options.diskSet.membership.version) return new LastPasses(options, undefined);

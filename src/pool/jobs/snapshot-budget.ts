@@ -74,7 +74,7 @@ export function parseBudget(text: string): Budget {
 /** The space of a pool in the terms of df. */
 export interface SpaceUse {
   readonly usableBytes: number;
-  /** It includes the reclaimable space. */
+  /** The free space, including the reclaimable space. */
   readonly freeBytes: number;
   readonly historyBytes: number;
 }

@@ -49,7 +49,7 @@ export type InheritedSchedule = Schedule & { readonly budget?: Budget | undefine
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;
   readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete' | 'isUnchangedSince'>;
-  /** Without it, the budget is stored and not enforced. */
+  /** The pool on which the budget is enforced. Without it, the budget is stored and not enforced. */
   readonly pool?: BudgetedPool;
   /** Returns the ids of the snapshots that the next transfers continue from, or that a backup holds. */
   readonly bases?: () => Promise<ReadonlySet<number>>;

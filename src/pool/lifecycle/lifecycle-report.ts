@@ -29,7 +29,7 @@ export type LifecycleTotals = v.InferOutput<typeof lifecycleTotalsSchema>;
 export const lifecycleReportSchema = v.object({
   bucket: text,
   rules: v.array(ruleSchema),
-  held: about('It is true while restored rules wait for `lifecycle-confirm`.', v.optional(flag)),
+  held: about('True while restored rules wait for `lifecycle-confirm`.', v.optional(flag)),
   /** The last complete pass that this daemon has made by itself. Its time is in seconds since 1970. */
   last_pass: v.nullable(v.object({ ...lifecycleTotalsSchema.entries, ended_at: count })),
 });

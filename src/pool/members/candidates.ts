@@ -29,9 +29,12 @@ export interface Candidate {
   readonly inode: number | undefined;
   /** As `Capacity.fileSystem` names it. */
   readonly fileSystem: string | undefined;
-  /** Its file system can free part of a file. This is not tested on a witness, which deletes only whole files. */
+  /**
+   * True if the directory's file system can free part of a file. This is not tested on a witness, which deletes only
+   * whole files.
+   */
   readonly freesParts: boolean;
-  /** It is on tmpfs, and does not survive a reboot. */
+  /** True if the directory is on tmpfs, and does not survive a reboot. */
   readonly inMemory: boolean;
 }
 

@@ -92,7 +92,7 @@ export async function physicalDevices(fileSystem: string, sysfs: string): Promis
   }
   if (!/^\d+$/.test(fileSystem)) return [];
   const device = Number(fileSystem);
-  // This is the encoding of dev_t in makedev(3). Linux uses its low 32 bits.
+  // The shifts follow the encoding of dev_t in makedev(3). Linux uses its low 32 bits.
   const major = (device >>> 8) & 0xfff;
   const minor = (device & 0xff) | ((device >>> 12) & 0xfff00);
   if (major !== 0) return devicesBelow([join(sysfs, 'dev/block', `${major}:${minor}`)], 0);

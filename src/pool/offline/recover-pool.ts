@@ -452,7 +452,7 @@ export class Recovery {
       }
       // The source may be the oldest backup, which the next one replaces.
       const reader = await this.#reader();
-      // This lets the operator undo the import.
+      // The backup lets the operator undo the import.
       if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await backUp(pool, clock);
       const planned = must(this.#plan, 'it was planned').rows;
       const rows = await restoreRows(

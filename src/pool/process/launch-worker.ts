@@ -6,7 +6,10 @@ import { crashOnBug, ignoreFailure } from '../../base/errors.js';
 import type { LaunchedWorker } from '../../frontend/s3/workers/worker-process.js';
 import { daemonCommand, daemonEnvironment } from './launch.js';
 
-/** It is read before the daemon raises the priority of its event loop, which a worker would inherit. */
+/**
+ * The normal scheduling priority. It is read before the daemon raises the priority of its event loop, which a worker
+ * would inherit.
+ */
 const NORMAL_PRIORITY = getPriority();
 
 /**

@@ -36,10 +36,10 @@ import { environmentWords, takeoverOf, storedDescriptor } from './takeover.js';
 const HEAP_FLAGS = ['--no-minor-gc-task', '--no-parallel-scavenge'];
 
 /**
- * These flags keep compiled code across idle periods, so that the first request after a pause does not wait for the
- * compiler. By default V8 drops object shapes that were unused in two collections and functions that did not run during
- * five. Eight seconds after the last work it also shrinks the heap, which drops all of them at once. memory-keeper.ts
- * returns idle memory instead.
+ * The V8 flags that keep compiled code across idle periods, so that the first request after a pause does not wait for
+ * the compiler. By default V8 drops object shapes that were unused in two collections and functions that did not run
+ * during five. Eight seconds after the last work it also shrinks the heap, which drops all of them at once.
+ * memory-keeper.ts returns idle memory instead.
  */
 export const KEEP_CODE_FLAGS: readonly string[] = [
   '--no-memory-reducer',
@@ -67,7 +67,7 @@ export const SERVE = 'serve';
  */
 export const SERVED_BACKUP = 'backup serve';
 
-/** This variable passes `LaunchOptions.forServer` to the keeper and its daemons. */
+/** The environment variable that passes `LaunchOptions.forServer` to the keeper and its daemons. */
 export const FOR_SERVER = 'OSTRAKA_FOR_SERVER';
 
 export const launchMessageSchema = v.union([

@@ -43,11 +43,11 @@ const GHOSTS_MAX = 10_000;
 
 /** What an earlier daemon left. */
 export interface Takeover {
-  /** Its connection to the kernel. */
+  /** The earlier daemon's connection to the kernel. */
   readonly connection: number;
-  /** It handed the mount over deliberately, with nothing unsaved. */
+  /** True if the earlier daemon handed the mount over deliberately, with nothing unsaved. */
   readonly planned: boolean;
-  /** It was asked to unmount. */
+  /** True if the earlier daemon was asked to unmount. */
   readonly stop: boolean;
 }
 

@@ -79,7 +79,7 @@ export async function findPlainRows(index: IndexStore, clock: Clock): Promise<Bu
   return keys;
 }
 
-/** It also records that the voters' files still hold the old rows. */
+/** Seals the secrets in the given rows. It also records that the voters' files still hold the old rows. */
 export async function sealRows(index: IndexStore, clock: Clock, keys: readonly Buffer[], seal: Sealer): Promise<void> {
   for (let at = 0; at < keys.length; at += STEP_ROWS) {
     await index.transact(async (tx) => {

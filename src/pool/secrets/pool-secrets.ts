@@ -59,7 +59,7 @@ export class PoolSecrets implements StoredSecrets {
     this.shares = new ShareKeeper(diskSet, environment.machineShare, log);
   }
 
-  /** It writes nothing, and succeeds even if the key is lost. */
+  /** Loads the shares of the pool's key for secrets. It writes nothing, and succeeds even if the key is lost. */
   static async open(options: PoolSecretsOptions): Promise<PoolSecrets> {
     const secrets = new PoolSecrets(options);
     // An index that was restored may not name the key. New disks still need their shares, for the backups and exports

@@ -15,7 +15,10 @@ import type { Member } from '../../data/disk/identity/membership.js';
 import { SHARE_FILE_BYTES_MAX } from '../limits.js';
 
 const SHARE_FILE = 'ostraka.share';
-/** It holds the machine's share, on the disks of a pool that must open with one disk and no machine. */
+/**
+ * The name of the file that holds the machine's share, on the disks of a pool that must open with one disk and no
+ * machine.
+ */
 const SECOND_FILE = 'ostraka.share2';
 
 /** The shares of one place, by the ids of their keys. */

@@ -81,7 +81,7 @@ export class ShareKeeper {
     return this.machine?.isTemporary === true && this.diskSet.membership.k === 1;
   }
 
-  /** So many different shares survive the loss of m disks (I7). */
+  /** Returns how many different shares are needed to survive the loss of m disks (I7). */
   get #holdersWanted(): number {
     return this.diskSet.membership.m + 2;
   }
@@ -200,7 +200,7 @@ export class ShareKeeper {
     const own = new Map<string, Buffer>();
     for (const key of this.keys.values()) own.set(key.id, await key.shareAt(place.position));
     if (!always && [...own].every(([id, share]) => found.get(id)?.equals(share) === true)) return undefined;
-    // These come first, because the file has a limit.
+    // The shares of the known keys come first, because the file has a limit.
     return new Map([...own, ...[...found].filter(([id]) => !own.has(id))]);
   }
 
