@@ -23,7 +23,7 @@ export function RestoreDialog({
 }: {
   readonly name: string;
   readonly point: PointReport;
-  /** Without them, the operator types a path. */
+  /** The paths to restore. Without them, the operator types a path. */
   readonly paths?: readonly string[];
   readonly onClose: () => void;
 }) {

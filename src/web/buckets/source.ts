@@ -43,7 +43,7 @@ export interface BucketSource {
   versioning(name: string): Promise<Versioning>;
   setVersioning(name: string, state: NonNullable<Versioning>): Promise<unknown>;
   objectLock(name: string): Promise<ObjectLock>;
-  /** It also enables Object Lock, and the versioning that this needs. */
+  /** Sets the bucket's default retention. It also enables Object Lock, and the versioning that this needs. */
   setRetention(name: string, retention: DefaultRetention | null): Promise<unknown>;
   rules(name: string): Promise<readonly Rule[]>;
   /** Only the operator sees whether restored rules wait for a confirmation. */

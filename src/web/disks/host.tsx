@@ -9,7 +9,7 @@ import { PoolStatus, usePoolStatus, WholeStatus } from '../ui/pool-status.js';
 
 const STATUS_EVERY_MS = 2000;
 
-/** It is empty while no host is chosen. */
+/** The name of the host whose disks are shown. Empty while no host is chosen. */
 export const chosenHost = new Store('');
 
 /** Sends a request to the pool that the page shows. */

@@ -70,7 +70,9 @@ export const VERSIONS_PAGE = 100;
 
 export const pathOf = ({ view, entry }: Item): Path => [...view.path, entry.name];
 
-/** It stands for a byte of a file name that is not valid UTF-8, which no S3 key can contain. */
+/**
+ * Matches a lone surrogate. One stands for a byte of a file name that is not valid UTF-8, which no S3 key can contain.
+ */
 const LONE_SURROGATE = /\p{Cs}/u;
 
 /** Returns the S3 address of a file. @throws ApiError if it has none */

@@ -27,7 +27,10 @@ export interface Upload {
   sentBytes: number;
   overwrite: boolean;
   error?: unknown;
-  /** It is kept after a failure that may pass, so that a retry continues with the failed part. */
+  /**
+   * The state of the transfer. It is kept after a failure that may pass, so that a retry continues with the failed
+   * part.
+   */
   transfer?: Transfer | undefined;
   controller?: AbortController;
 }
