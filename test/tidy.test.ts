@@ -1,13 +1,13 @@
 /**
  * Checks the style rules that the linter does not: the length of files and functions, calls that belong in one place,
- * and headers.
+ * headers, and how doc comments begin.
  */
 import t from 'tap';
 import ts from 'typescript';
 import { readSources, type Source } from './support/sources.js';
 
 const FILE_LINES_MAX = 1000;
-/** It only names libraries. */
+/** The bundler's script, which only names libraries. */
 const BUNDLER = 'packaging/bundle.ts';
 const FUNCTION_LINES_MAX = 200;
 /** Prettier wraps no comments. */
@@ -175,6 +175,23 @@ function usesGlobalBuffer({ text }: Source): boolean {
   return /(?<![\w.])Buffer\.\w/.test(code) && !/^import \{ Buffer[ ,]/m.test(code);
 }
 
+/** Matches a doc comment whose first word is a pronoun, which leaves the reader to guess what the thing is. */
+const OPENING_PRONOUN = /\/\*\*[\s*]*(It|They|Those)\b/g;
+/** The files whose comments have yet to be reworded. */
+const NOT_REWORDED = [
+  'src/admin/apply/pool-state.ts',
+  'src/admin/apply/released-record.ts',
+  'src/cli/commands/apply/yaml-file.ts',
+];
+
+function openingPronouns({ path, text }: Source): string[] {
+  if (NOT_REWORDED.includes(path)) return [];
+  return [...text.matchAll(OPENING_PRONOUN)].map(({ index, 1: pronoun }) => {
+    const line = text.slice(0, index).split('\n').length;
+    return `${path}:${line}: ${pronoun}`;
+  });
+}
+
 t.test('src/', async (t) => {
   const sources = await readSources('src', ['.ts', '.tsx']);
   t.ok(sources.length > 50, `${sources.length} files`);
@@ -200,6 +217,7 @@ t.test('src/', async (t) => {
     [],
     'each file begins with what it is',
   );
+  t.same(sources.flatMap(openingPronouns), [], 'no doc comment begins with It, They or Those');
 });
 
 t.test('test/ and native/', async (t) => {
@@ -252,6 +270,12 @@ t.test('the checks find what they are for', async (t) => {
     }),
   );
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: '// Buffer.alloc(1)\nlet b: Buffer;' }));
+  for (const text of ['/** It is empty. */', '/**\n   * They are sorted.\n   */', '/** Those of the user. */']) {
+    t.equal(openingPronouns({ path: 'src/a.ts', text }).length, 1, text);
+  }
+  for (const text of ['/** Items in order. */', '/**\n * The prefix.\n * It may be empty.\n */', '// It is late.']) {
+    t.same(openingPronouns({ path: 'src/a.ts', text }), [], text);
+  }
   t.same(banned({ path: 'src/base/async/clock.ts', text: 'Date.now(); setTimeout(f, 1);' }), []);
   t.same(banned({ path: 'src/index/a.ts', text: '// not any; Date.now is banned' }), []);
 });
