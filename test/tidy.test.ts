@@ -177,15 +177,8 @@ function usesGlobalBuffer({ text }: Source): boolean {
 
 /** Matches a doc comment whose first word is a pronoun, which leaves the reader to guess what the thing is. */
 const OPENING_PRONOUN = /\/\*\*[\s*]*(It|They|Those)\b/g;
-/** The files whose comments have yet to be reworded. */
-const NOT_REWORDED = [
-  'src/admin/apply/pool-state.ts',
-  'src/admin/apply/released-record.ts',
-  'src/cli/commands/apply/yaml-file.ts',
-];
 
 function openingPronouns({ path, text }: Source): string[] {
-  if (NOT_REWORDED.includes(path)) return [];
   return [...text.matchAll(OPENING_PRONOUN)].map(({ index, 1: pronoun }) => {
     const line = text.slice(0, index).split('\n').length;
     return `${path}:${line}: ${pronoun}`;

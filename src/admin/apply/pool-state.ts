@@ -72,7 +72,7 @@ export interface BucketFacts {
   /** A file or directory at the top of the pool has the name of the bucket, which does not exist. */
   readonly isNameTaken?: boolean;
   readonly isPublished?: boolean;
-  /** It is known only for a bucket that may be pruned. */
+  /** Whether the bucket has no data. Only a bucket that may be pruned is examined. */
   readonly isEmpty?: boolean | undefined;
   readonly isReplicated?: boolean;
   readonly areRulesHeld?: boolean;

@@ -31,7 +31,7 @@ export async function readFacts({ index, secrets }: Pool): Promise<string[] | un
   }
 }
 
-/** It writes nothing if the row has the facts, so that a pool which is full or read-only can start. */
+/** Adds facts to the row. If the row has them, nothing is written, so that a full or read-only pool can start. */
 async function storeFacts(
   { index, secrets }: Pool,
   before: ReadonlySet<string>,
@@ -65,7 +65,7 @@ export const applyRecordOperation = operation({
     ),
   },
   answer: v.object({
-    known: about('Those of the facts that were recorded before.', texts),
+    known: about('The given facts that were recorded before.', texts),
     lost: about('The record could not be read.', flag),
   }),
   audit: { fields: ['store'] },

@@ -20,7 +20,7 @@ const KIND_OF_SECTION = new Map<string | undefined, SubjectKind>([
   ['settings', 'setting'],
 ]);
 
-/** These fields take no access away. Any other may, also one whose name is misspelt. */
+/** The fields that take no access away. Any other may, also one whose name is misspelt. */
 const HARMLESS_FIELDS = new Set([
   'uid',
   'gid',

@@ -58,7 +58,7 @@ export function sentenceOf(thrown: unknown): string {
 
 export class YamlFile {
   readonly mistakes: PlacedMistake[] = [];
-  /** It is empty if the text is not YAML. */
+  /** The value of the whole document, which is empty if the text is not YAML. */
   readonly root: Value = { line: 1, content: '' };
   readonly #lines = new LineCounter();
   readonly #anchors = new Map<string, { readonly content: Value['content']; readonly values: number }>();
